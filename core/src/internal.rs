@@ -22,6 +22,7 @@ use crate::transaction::{ThunkId, Transaction};
 pub mod arguments;
 pub mod builds;
 pub mod client;
+pub mod cold;
 pub mod engine;
 pub mod groups;
 pub mod handle;

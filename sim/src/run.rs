@@ -221,6 +221,9 @@ pub(crate) fn world(
     } else if features == Features::Drawn {
         world.count("old-records");
     }
+    if features.is_cold(seed) {
+        world.make_cold(seed.stream("cold"));
+    }
     if features.has_live_queries(seed) {
         world.add_subscriber(seed.stream("subscriber"));
     }

@@ -34,6 +34,7 @@ impl Draw {
             damage: is_damaged.then_some(Spread::AllButOne),
             is_compiled_separately: deploys && is_separate,
             deploys_freely: deploys && random.chance(0.5),
+            is_cold: random.chance(0.4),
             ..KitFeatures::default()
         };
         Self {

@@ -27,10 +27,11 @@ struct Draw {
 impl Draw {
     fn of(seed: u64) -> Self {
         let mut random = Seed(seed).stream("majority");
-        let [has_groups, is_calm, is_separate, loses, is_poisoned] =
-            [0.35, 0.6, 0.5, 0.7, 0.3].map(|share| random.chance(share));
+        let [has_groups, is_calm, is_separate, loses, is_poisoned, is_cold] =
+            [0.35, 0.6, 0.5, 0.7, 0.3, 0.3].map(|share| random.chance(share));
         let features = KitFeatures {
             deploys_freely: true,
+            is_cold,
             is_compiled_separately: is_separate,
             loses_evaluator: is_calm && loses,
             has_poison_call: is_calm && is_poisoned,

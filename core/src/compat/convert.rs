@@ -42,7 +42,11 @@ impl<C> Input<C> {
 impl Call {
     fn into_engine(self) -> engine::Call {
         match self {
-            Self::Submit { transaction, ticket } => engine::Call::Submit { transaction, ticket },
+            Self::Submit { transaction, ticket } => engine::Call::Submit {
+                transaction,
+                ticket,
+                partition: None,
+            },
             Self::Read { mode, query } => engine::Call::Read { mode, query },
             Self::DryRun { mode, transaction } => engine::Call::DryRun {
                 mode,
@@ -301,6 +305,7 @@ pub(super) fn release_done<C, T>(released: &mut Vec<Done<C>>, step: impl FnOnce(
         engine::Done::Report(report) => Done::Report(Report::of_engine(report)),
         engine::Done::Ask(question) => Done::Ask(Question::of_engine(question)),
         engine::Done::Answer(caller, answer) => Done::Answer(caller, answer),
+        engine::Done::Cold(_) => unreachable!("{INTERNAL}"),
         engine::Done::Dump(dump) => Done::Dump(dump),
     }));
     result

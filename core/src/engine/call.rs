@@ -59,6 +59,8 @@ pub enum Call {
         transaction: Transaction,
         /// Holds the transaction's place, which is free again before the answer is given.
         ticket: Ticket,
+        /// The hash of the partition of its first key, if the handle has found that. It is advice.
+        partition: Option<u64>,
     },
     /// Read a snapshot. Answered by [`Answer::Rows`].
     Read {

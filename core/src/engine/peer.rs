@@ -26,6 +26,15 @@ pub struct Frame {
     pub(crate) notices: Vec<Notice>,
 }
 
+#[cfg(feature = "planted")]
+impl Frame {
+    pub(crate) fn carries_results(&self) -> bool {
+        self.envelope
+            .as_ref()
+            .is_some_and(|one| matches!(one.message, PeerMessage::Results { .. }))
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Envelope {
     pub(crate) sender: NodeId,

@@ -348,9 +348,11 @@ impl<C: Caller> Engine<C> {
         let (cx, callers, now, at) = (&mut self.cx, &mut self.callers, step.now, step.now.monotonic);
         let (caller, call) = self.admission.admit(cx, &callers.gate, call, now, step.effects)?;
         match call {
-            Call::Submit { transaction, ticket } => {
-                return self.enter(Waiting::Submit(caller, ticket, at), transaction);
-            }
+            Call::Submit {
+                transaction,
+                ticket,
+                partition,
+            } => return self.enter(Waiting::Submit(caller, ticket, at), transaction, partition),
             Call::Change(change) => {
                 let request = callers.wait(cx, Waiting::Change(caller));
                 return Some(protocol::Input::Change { request, change });
@@ -395,17 +397,25 @@ impl<C: Caller> Engine<C> {
     }
 
     /// Returns the input that submits a transaction, unless it needs claims first.
-    fn enter(&mut self, waiting: Waiting<C>, mut transaction: Transaction) -> Option<protocol::Input> {
+    fn enter(
+        &mut self,
+        waiting: Waiting<C>,
+        mut transaction: Transaction,
+        partition: Option<u64>,
+    ) -> Option<protocol::Input> {
         self.deploys.builds.stamp(&self.cx, &mut transaction);
         let request = self.callers.wait(&mut self.cx, waiting);
-        let mut transaction = self.admission.claiming.enter(&self.cx, request, transaction)?;
+        let mut transaction = self
+            .admission
+            .claiming
+            .enter(&self.cx, request, transaction, partition)?;
         self.deploys.builds.trusting.mark(&self.cx, &mut transaction);
         Some(protocol::Input::Submit { request, transaction })
     }
 
     /// Submits a transaction of the engine's own.
     fn submit(&mut self, waiting: Waiting<C>, transaction: Transaction) {
-        let input = self.enter(waiting, transaction);
+        let input = self.enter(waiting, transaction, None);
         self.cx.inputs.extend(input.map(HostInput::Node));
     }
 

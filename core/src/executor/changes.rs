@@ -20,6 +20,7 @@ use crate::id::NodeId;
 use crate::key::{Key, KeyRange, Value};
 use crate::limits::{CHANGES_BYTES_MAX, CHANGES_MAX, CHANGES_RECENT_MAX, CHANGES_WALK_VERSIONS};
 use crate::store::Versions;
+use crate::store::hurry;
 use crate::table::{RowError, Table, TableKey};
 use crate::time::{Hlc, Timestamp};
 
@@ -200,6 +201,11 @@ pub struct Search {
 }
 
 impl Search {
+    /// The last version that its walk has passed.
+    pub(crate) fn passed(&self) -> Option<&(Key, Timestamp)> {
+        Some(&self.walk.as_ref()?.passed)
+    }
+
     /// A search that has not begun. It leaves out keys that belong to Plimsoll, as scans do.
     pub fn new(query: ChangesQuery) -> Self {
         let range = query.range.of_users();
@@ -309,11 +315,10 @@ impl Walk {
             if at.hlc <= self.bound && !query.after.has_passed_key(at, key) {
                 self.add(at, key, value);
             }
-            seen += 1;
+            (seen, self.passed) = (seen + 1, (key.clone(), at));
             if seen < CHANGES_WALK_VERSIONS {
                 return ControlFlow::Continue(());
             }
-            self.passed = (key.clone(), at);
             step = Step::More;
             ControlFlow::Break(())
         });
@@ -400,9 +405,9 @@ impl<V: Versions> SerialExecutor<V> {
         };
         self.check_behind_kept(&query.after)?;
         let step = walk.step(&self.versions, &query);
-        // If reading failed, the versions that were passed say nothing.
-        self.unless_failed(())?;
-        if let Step::More = step {
+        // If reading failed, the versions that were passed say nothing. If it only needs the disk,
+        // the next step goes on from there.
+        if hurry::has_given_up() || matches!(self.unless_failed(step)?, Step::More) {
             let walk = Some(walk);
             return Ok(Sought::Searching(Search { query, walk, parts }));
         }

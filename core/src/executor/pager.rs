@@ -12,6 +12,7 @@ use crate::key::{Key, KeyRange};
 use crate::limits::{CONTRIBUTION_BYTES_MAX, ENTRY_BYTES, FRAME_BYTES_MAX, QUERY_PARTS_MAX, VALUE_BYTES_MAX};
 use crate::query::{PageEnd, Query, Scan};
 use crate::table::{walk::followed_into, writing::owner_of};
+use crate::thunk::lookahead::Lookahead;
 use crate::thunk::{Portion, View};
 use crate::time::Hlc;
 use crate::transaction::Versioned;
@@ -85,7 +86,13 @@ impl Pager {
     pub(crate) fn read(&mut self, view: &impl View, query: &Query) -> (Answer, Option<PageEnd>) {
         let (mut found, end) = self.read_parts(view, (&query.keys, &query.ranges), |_| 0);
         if let (Some(table), [entries, rows]) = (followed_into(query), &mut found.ranges[..]) {
-            *rows = Vec::from_iter(entries.iter().map_while(|(_, entry)| {
+            let mut lookahead = Lookahead::default();
+            *rows = Vec::from_iter(entries.iter().enumerate().map_while(|(number, (_, entry))| {
+                if let Some(next) = lookahead.due(entries, number) {
+                    view.announce(&Vec::from_iter(
+                        next.iter().filter_map(|(_, entry)| owner_of(&entry.value)),
+                    ));
+                }
                 let key = owner_of(&entry.value).filter(|key| table.contains(key) && !key.is_system())?;
                 let row = view
                     .get(&key)
@@ -125,12 +132,13 @@ impl Pager {
         (keys, ranges): (&[Key], &[Scan]),
         sent: impl Fn(&KeyRange) -> usize,
     ) -> (Answer, Option<PageEnd>) {
-        let mut found = Answer::default();
+        let (mut found, mut lookahead) = (Answer::default(), Lookahead::default());
         let end = |keys, ranges, within| Some(PageEnd { keys, ranges, within });
         for (number, key) in keys.iter().enumerate() {
             if self.is_full() {
                 return (found, end(number, 0, None));
             }
+            lookahead.due(keys, number).inspect(|next| view.announce(next));
             let value = view.get(key).filter(|found| self.is_shown(key, found));
             if !self.take(value.as_ref().map_or(0, |found| found.value.as_bytes().len())) {
                 return (found, end(number, 0, None));

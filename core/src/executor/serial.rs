@@ -378,6 +378,10 @@ struct Snapshot<'a, V> {
 }
 
 impl<V: Versions> View for Snapshot<'_, V> {
+    fn announce(&self, keys: &[Key]) {
+        self.versions.expect(keys.iter());
+    }
+
     fn get(&self, key: &Key) -> Option<Versioned> {
         self.versions.get(key, self.at)
     }

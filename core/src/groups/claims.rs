@@ -76,6 +76,15 @@ impl Claims {
         self.claim(map.owner_of_partition(hash), Region::Partition(hash), Mode::Both);
     }
 
+    /// Whether claiming this partition would have been enough.
+    pub(crate) fn are_within(&self, map: &GroupMap, hash: u64) -> bool {
+        let mut keys = self.seen.reads.iter().chain(&self.seen.writes);
+        self.regions
+            .keys()
+            .all(|(_, region)| *region == Region::Partition(hash))
+            && keys.all(|key| key.is_system() || map.partition_of(key) == Some(hash))
+    }
+
     pub(crate) fn add_group(&mut self, group: GroupId) {
         self.claim(group, Region::Prefix(Key::default()), Mode::Both);
     }

@@ -49,16 +49,18 @@ impl Layout {
             .unwrap_or(id)
     }
 
-    /// The group at whose members a thunk of the program is best submitted.
+    /// The group at whose members a thunk of the program is best submitted, and the partition of
+    /// its first key if that is worth telling them.
     pub(crate) fn destination(
         &self,
         registry: &Registry,
         id: TransactionId,
         called: (&ThunkId, &Value),
-    ) -> Option<GroupId> {
+    ) -> Option<(GroupId, Option<u64>)> {
         Some(match (!self.is_uniform()).then(|| registry.destination(id, called))?? {
-            Destination::Partition(hash) => self.map().owner_of_partition(hash),
-            Destination::Key(key) => self.map().owner(&key),
+            Destination::Partition(hash) => (self.map().owner_of_partition(hash), None),
+            Destination::Declared(key) => (self.map().owner(&key), None),
+            Destination::Touched(key) => (self.map().owner(&key), self.map().partition_of(&key)),
         })
     }
 
@@ -194,6 +196,35 @@ impl Layout {
             footprint.write_all(lists)
         } else {
             footprint.read_all(lists)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::groups::GroupMap;
+    use crate::id::NodeId;
+
+    #[test]
+    fn a_declared_call_has_the_home_of_its_id_whichever_keys_it_declares_and_whoever_runs_it() {
+        let layout = Layout::new(GroupMap::new(3, []).unwrap(), |group| vec![NodeId::new(group.number())]).unwrap();
+        for (millis, keys) in (0..3).flat_map(|millis| (1..256_u32).map(move |keys| (millis, keys))) {
+            let keys = (0..8)
+                .filter(|bit| keys >> bit & 1 == 1)
+                .map(|bit| Key::new(format!("key-{bit}")));
+            let mut call = Transaction {
+                id: TransactionId::from_parts(millis, [0; 10]),
+                thunk: ThunkId {
+                    name: "count".into(),
+                    version: 1,
+                },
+                arguments: Value::default(),
+                footprint: Footprint::new().write_all(keys),
+            };
+            layout.mark_home(&mut call);
+            layout.mark_runner(&mut call);
+            assert_eq!(Route::of(&call, layout.map()).home, layout.home_of(call.id), "{call:?}");
         }
     }
 }

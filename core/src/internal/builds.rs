@@ -127,3 +127,9 @@ pub fn last_leave(log: &Recovered, first_members: &[NodeId]) -> Hlc {
 pub fn highest_record(log: &Recovered) -> Hlc {
     log.highest_record()
 }
+
+/// Whether a frame carries a part of its sender's journal.
+#[cfg(feature = "planted")]
+pub fn carries_results(frame: &crate::engine::Frame) -> bool {
+    frame.carries_results()
+}

@@ -10,17 +10,32 @@ pub use crate::replica::partition::{load_groups, save_groups};
 use crate::thunk::Registry;
 use crate::transaction::{Footprint, ThunkId, Transaction};
 
-/// The group at whose members a thunk of the program is best submitted, and an id near `id`
-/// whose home is that group.
-pub fn destination(
-    registry: &Registry,
-    id: TransactionId,
-    called: (&ThunkId, &Value),
-) -> Option<(GroupId, TransactionId)> {
+/// Where a call of the program belongs.
+#[derive(Clone, Copy, Debug)]
+pub struct Steering {
+    /// The group at whose members it is best submitted.
+    pub group: GroupId,
+    /// An id whose home is that group.
+    pub id: TransactionId,
+    /// See [`Call::Submit`](super::engine::Call::Submit).
+    pub partition: Option<u64>,
+}
+
+/// Finds that out, with an id near `id`. The thunk may run up to its first key.
+pub fn destination(registry: &Registry, id: TransactionId, called: (&ThunkId, &Value)) -> Option<Steering> {
     let layout = Layout::of(registry)?;
+    let (group, partition) = layout.destination(registry, id, called)?;
+    let id = layout.id_at_home(id, group);
+    Some(Steering { group, id, partition })
+}
+
+/// The partition that a handle would have sent along with a transaction.
+#[cfg(feature = "planted")]
+pub fn first_partition(layout: &Layout, registry: &Registry, transaction: &Transaction) -> Option<u64> {
+    let call = Some(Header::of(transaction).call).filter(|call| call.is_open() && call.is_of_program())?;
     layout
-        .destination(registry, id, called)
-        .map(|group| (group, layout.id_at_home(id, group)))
+        .destination(registry, transaction.id, (&call.thunk, &call.arguments()))?
+        .1
 }
 
 /// Whether the choice of an id can keep a call within its group.

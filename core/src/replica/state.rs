@@ -467,7 +467,7 @@ fn remove_versions(disk: &dyn Disk, place: usize) -> Result<(), StoreError> {
 }
 
 fn open_versions(disk: &Arc<dyn Disk>, place: usize, cache_bytes: usize) -> Result<DiskVersions, StoreError> {
-    DiskVersions::open(Arc::clone(disk), NAMES[place], cache_bytes)
+    DiskVersions::open_undivided(Arc::clone(disk), NAMES[place], cache_bytes)
 }
 
 impl ReplicaState for DiskState {
@@ -527,6 +527,7 @@ impl ReplicaState for DiskState {
             remove_versions(&**disk, 1 - current)?;
             let mut versions = open_versions(disk, 1 - current, options.cache_bytes)?;
             versions.retain(options.retained_bytes);
+            versions.divide_like(self.executor.versions());
             Ok(versions)
         });
         match taken {

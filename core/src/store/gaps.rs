@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::Portion;
+use super::{Portion, hurry};
 use crate::key::{Direction, Key, KeyRange};
 use crate::time::Timestamp;
 use crate::transaction::Versioned;
@@ -95,8 +95,10 @@ impl Gaps {
         }
         let (mut slots, mut passed) = (seek(range)?, None::<Stretch>);
         while entries.len() < portion.entries && (bytes < portion.bytes || entries.is_empty()) {
-            let Some((key, seen)) = slots.next().transpose()? else {
-                break;
+            let (key, seen) = match slots.next() {
+                Some(Ok(slot)) => slot,
+                Some(Err(error)) => return Err(self.interrupt((range, at, direction), entries, passed, error)),
+                None => break,
             };
             if let Some(versioned) = seen {
                 self.note(passed.take(), at);
@@ -134,6 +136,27 @@ impl Gaps {
         }
         self.note(passed, at);
         Ok(entries)
+    }
+
+    /// Ends a scan with an error, and lets the next attempt go on where it stands.
+    #[cold]
+    fn interrupt<E>(
+        &self,
+        (range, at, direction): (&KeyRange, Timestamp, Direction),
+        entries: Vec<(Key, Versioned)>,
+        passed: Option<Stretch>,
+        error: E,
+    ) -> E {
+        let rest = match (&passed, direction) {
+            (Some(stretch), Direction::Forward) => range.within(&KeyRange::from(stretch.end.clone())),
+            (Some(stretch), Direction::Backward) => KeyRange::new(range.start().clone(), stretch.start.clone()),
+            (None, _) => entries
+                .last()
+                .map_or_else(|| range.clone(), |(last, _)| range.beyond(last, direction)),
+        };
+        self.note(passed, at);
+        hurry::note_progress(entries, rest);
+        error
     }
 
     /// The bounds of the gap around `key` that holds at the snapshot `at`.

@@ -1,11 +1,11 @@
 //! The space on a disk, and the reserve that keeps a full one usable.
 //!
-//! Deleted rows give their space back only when their run is written again without them. So no run
-//! may grow beyond a share of the disk, and a node stops taking data while it can still write the
-//! largest one again. See `docs/internals/storage.md#full-disks`. Tests: `tests/store/space.rs`.
+//! Deleted rows give their space back only when their file is written again without them. So a node
+//! stops taking data while it can still write the largest file again. See
+//! `docs/internals/storage.md#full-disks`. Tests: `tests/store/space.rs`.
 
-/// No merge makes a run of more than one part in this many of the usable space.
-const RUN_SHARE: u64 = 8;
+/// No flush, and no step of a merge, may need more than one part in this many of the usable space.
+const STEP_SHARE: u64 = 8;
 
 /// The reserve for the log, which is two of its segments. A tiny disk gives a quarter of its space.
 const LOG_BYTES: u64 = 32 << 20;
@@ -19,17 +19,17 @@ pub struct Space {
     free: u64,
     /// What is free, and what the runs take.
     usable: u64,
-    largest_run: u64,
+    largest_file: u64,
     unflushed: u64,
 }
 
 impl Space {
-    /// `runs` are the sizes of the runs, and `unflushed` is what the next flush adds.
-    pub(super) fn new(free: u64, runs: impl Iterator<Item = u64> + Clone, unflushed: u64) -> Self {
+    /// The files take `stored` bytes, and `unflushed` is what the next flush adds.
+    pub(super) fn new(free: u64, (stored, largest_file): (u64, u64), unflushed: u64) -> Self {
         Self {
             free,
-            usable: free.saturating_add(runs.clone().sum()),
-            largest_run: runs.max().unwrap_or_default(),
+            usable: free.saturating_add(stored),
+            largest_file,
             unflushed,
         }
     }
@@ -41,7 +41,7 @@ impl Space {
 
     /// The bytes that must stay free for deletions to be logged, flushed and merged.
     pub fn reserve(&self) -> u64 {
-        self.log_bytes() + self.largest_run.min(self.run_bytes_max()) + self.unflushed
+        self.log_bytes() + self.largest_file.min(self.step_bytes_max()) + self.unflushed
     }
 
     /// Whether only the reserve is left.
@@ -63,16 +63,21 @@ impl Space {
 
     /// Whether the unflushed versions would soon make a run that is too large.
     pub(crate) fn wants_flush(&self) -> bool {
-        self.unflushed > self.run_bytes_max() / 2
+        self.unflushed > self.step_bytes_max() / 2
     }
 
     /// How many bytes a merge may write that frees nothing for certain.
     pub(super) fn merge_bytes_max(&self) -> u64 {
-        self.run_bytes_max().min(self.free.saturating_sub(self.log_bytes()))
+        self.step_bytes_max().min(self.spare())
     }
 
-    fn run_bytes_max(&self) -> u64 {
-        self.usable / RUN_SHARE
+    /// The free bytes that the log does not need.
+    pub(super) fn spare(&self) -> u64 {
+        self.free.saturating_sub(self.log_bytes())
+    }
+
+    pub(super) fn step_bytes_max(&self) -> u64 {
+        self.usable / STEP_SHARE
     }
 
     fn log_bytes(&self) -> u64 {
@@ -86,8 +91,8 @@ mod tests {
 
     #[test]
     fn a_disk_that_other_files_have_filled_needs_a_warning() {
-        for runs in [&[][..], &[10_000]] {
-            let warns = |free_mib: u64| Space::new(free_mib << 20, runs.iter().copied(), 0).needs_warning();
+        for stored in [0, 10_000] {
+            let warns = |free_mib: u64| Space::new(free_mib << 20, (stored, stored), 0).needs_warning();
             assert_eq!(
                 [0, 1, 14, 32, 40, 400].map(warns),
                 [true, true, true, true, false, false]

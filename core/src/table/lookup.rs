@@ -9,6 +9,7 @@ use super::writing::owner_of;
 use super::{Indexing, RowError, Table, TableKey, name_in};
 use crate::key::{Key, KeyRange, Value};
 use crate::query::Scan;
+use crate::thunk::lookahead::Lookahead;
 use crate::thunk::{Direction, Evaluation};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Versioned};
@@ -89,8 +90,12 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         direction: Direction,
     ) -> Result<Vec<(K, V)>, Abort> {
         let (lookup, mut rows) = (self.lookup(evaluation, range.start())?, Vec::new());
-        for (_, entry) in evaluation.scan(range, limit, direction)? {
-            rows.extend(self.owner(evaluation, &lookup.row_of(&entry)?)?);
+        let (entries, mut lookahead) = (evaluation.scan(range, limit, direction)?, Lookahead::default());
+        for (number, (_, entry)) in entries.iter().enumerate() {
+            if let Some(next) = lookahead.due(&entries, number) {
+                evaluation.announce(&Vec::from_iter(next.iter().flat_map(|(_, entry)| lookup.row_of(entry))));
+            }
+            rows.extend(self.owner(evaluation, &lookup.row_of(entry)?)?);
         }
         Ok(rows)
     }
@@ -114,7 +119,11 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         };
         while let Some(query) = walk.query() {
             let (mut keys, mut ranges) = (Vec::new(), Vec::new());
-            for key in &query.keys {
+            let mut lookahead = Lookahead::default();
+            for (number, key) in query.keys.iter().enumerate() {
+                lookahead
+                    .due(&query.keys, number)
+                    .inspect(|next| evaluation.announce(next));
                 let value = match query.ranges.first() {
                     Some(entries) => self
                         .lookup(evaluation, entries.range.start())

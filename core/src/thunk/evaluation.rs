@@ -439,6 +439,10 @@ impl<'a> Evaluation<'a> {
         self.view.view.has_groups()
     }
 
+    pub(crate) fn announce(&self, keys: &[Key]) {
+        self.view.view.announce(keys);
+    }
+
     /// The group in which the transaction is open.
     fn group(&self) -> Option<GroupId> {
         match self.access {

@@ -33,6 +33,10 @@ impl Live<'_> {
 }
 
 impl View for Live<'_> {
+    fn announce(&self, keys: &[Key]) {
+        self.stored.announce(keys);
+    }
+
     fn get(&self, key: &Key) -> Option<Versioned> {
         self.stored.get(key).filter(|found| self.is_live(key, found))
     }

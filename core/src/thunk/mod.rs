@@ -32,6 +32,7 @@ mod invocation;
 pub(crate) mod job;
 mod level;
 mod live;
+pub(crate) mod lookahead;
 mod operator;
 mod partitions;
 pub(crate) mod protected;
@@ -42,7 +43,7 @@ mod resolve;
 mod schedule;
 mod shown;
 mod twice;
-mod unwind;
+pub(crate) mod unwind;
 mod view;
 mod writes;
 

@@ -181,6 +181,10 @@ struct Recorded<'a> {
 }
 
 impl View for Recorded<'_> {
+    fn announce(&self, keys: &[Key]) {
+        self.live.announce(keys);
+    }
+
     fn get(&self, key: &Key) -> Option<Versioned> {
         let (found, mut basis) = (self.live.get(key), self.basis.borrow_mut());
         basis.read.reads.push(key.clone());

@@ -15,6 +15,10 @@ pub trait View {
     /// The first portion of `range` in this direction.
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)>;
 
+    /// Announces that these keys are about to be read. This has no visible effect.
+    #[doc(hidden)]
+    fn announce(&self, _keys: &[Key]) {}
+
     /// Whether the result of the evaluation is no longer wanted. Then what was read last may be
     /// wrong, and the thunk gets an error in its place.
     #[doc(hidden)]

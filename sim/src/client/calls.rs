@@ -184,7 +184,7 @@ impl Fleet {
                 // As a handle does, so that a call with declared keys needs no further group.
                 let declaring = registry.filter(|registry| !registry.finds_keys(&thunk));
                 let steered = declaring.and_then(|registry| destination(registry, id, (&thunk, &arguments)));
-                let id = steered.map_or(id, |(_, id)| id);
+                let id = steered.map_or(id, |steering| steering.id);
                 // An invalid call stays as it is, and its node refuses it.
                 let (thunk, arguments) = registry
                     .and_then(|registry| admit_wrapped(registry, id, &thunk, &arguments).ok()?)

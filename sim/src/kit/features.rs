@@ -26,6 +26,8 @@ pub struct KitFeatures {
     pub deploys_freely: bool,
     /// At some step of a deploy, a node of the active build is lost, for seconds or for good.
     pub loses_evaluator: bool,
+    /// The data is larger than the memory.
+    pub is_cold: bool,
     /// One call crashes every node of its build.
     pub has_poison_call: bool,
     /// Nodes have no build unless they deploy, for seeds that tests have pinned for their trace.

@@ -211,6 +211,9 @@ impl Kit {
                 world.lose_an_evaluator(Seed(seed).stream("kit.loss"));
             }
         }
+        if self.features.is_cold {
+            world.make_cold(Seed(seed).stream("cold"));
+        }
         if let Some(spread) = self.features.damage {
             world.let_rot(spread, Seed(seed).stream("rot"));
         }

@@ -106,6 +106,11 @@ impl Features {
         }
     }
 
+    /// Whether the data is larger than the memory.
+    pub(super) fn is_cold(self, seed: Seed) -> bool {
+        self == Self::Drawn && seed.stream("swarm.cold").chance(0.3)
+    }
+
     pub(super) fn has_live_queries(self, seed: Seed) -> bool {
         self == Self::Drawn && seed.stream("swarm.live").chance(LIVE_QUERIES)
     }

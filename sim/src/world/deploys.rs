@@ -26,6 +26,8 @@ const HOLD_US: u64 = 500_000;
 const FIRST_HOLD_US: u64 = 2_000_000;
 /// After this long the operator goes on although a node is not ready, or brings a build back.
 const PATIENCE_US: u64 = 3_000_000;
+/// A node takes the results of so long a time with it when it is lost.
+const WITHHELD_US: u64 = 400_000;
 /// A StatefulSet that has waited this long for running nodes would wait for ever.
 const STUCK_US: u64 = 10_000_000;
 
@@ -55,6 +57,8 @@ impl Manner {
 struct Loss {
     at_us: u64,
     down_us: Option<u64>,
+    /// How much later it may be, if that finds the build on one node.
+    waits_us: u64,
 }
 
 pub(super) struct Operator {
@@ -115,6 +119,7 @@ impl<C: Clients> World<C> {
         operator.loss = Some(Loss {
             at_us: FIRST_US + HOLD_US + random.below(3_000_000),
             down_us: random.chance(0.5).then(|| 500_000 + random.below(4_000_000)),
+            waits_us: random.below(2) * 3_000_000,
         });
     }
 
@@ -145,9 +150,29 @@ impl<C: Clients> World<C> {
                 .as_ref()
                 .is_some_and(|one| Some(one.build) == rollout.own)
         };
-        if let Some((node, _)) = answers().rfind(|(_, (_, rollout))| is_active(rollout))
+        if let Some(loss) = operator
+            .loss
+            .as_mut()
+            .filter(|loss| loss.at_us <= time_us && self.outside.withholding.is_none())
+        {
+            // Half of the losses wait for the worst moment, at which no other node has the build.
+            let active = Vec::from_iter(
+                answers()
+                    .filter(|(_, (_, rollout))| is_active(rollout))
+                    .map(|(node, _)| node),
+            );
+            let is_alone = active.len() == 1 && answers().count() == seen.len();
+            if let Some(node) = active
+                .last()
+                .filter(|_| is_alone || loss.at_us + loss.waits_us <= time_us)
+            {
+                (self.outside.withholding, loss.at_us) = (Some(*node), time_us + WITHHELD_US);
+            }
+        }
+        if let Some(node) = self.outside.withholding
             && let Some(Loss { down_us, .. }) = operator.loss.take_if(|loss| loss.at_us <= time_us)
         {
+            self.outside.withholding = None;
             *self.outside.faults.entry("evaluator-lost").or_default() += 1;
             let lost = down_us.is_none().then(|| self.hosts[node].id());
             self.outside.poison_call.iter().for_each(|call| call.lost.set(lost));
@@ -224,6 +249,7 @@ impl<C: Clients> World<C> {
         } else if (self.phase == Phase::Load || (!operator.left.is_empty() || operator.manner == Manner::Overtaken) && !self.clients.is_idle())
             && time_us >= operator.next_us
             && (operator.is_set_up)()
+            && self.outside.withholding.is_none()
             // Otherwise one outage of all nodes could follow the other, or hide a stall.
             && (!operator.is_free || !operator.left.is_empty() || operator.manner == Manner::Overtaken || self.stalls.has_commit_since(operator.next_us))
             // Among mixed builds of which none is active, every replica would run its own code.

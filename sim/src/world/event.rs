@@ -42,6 +42,8 @@ pub(super) enum Event {
     Read { slot: u32 },
     /// A call that one node has relayed to another, or its end, arrives.
     Relay { slot: u32 },
+    /// A read that has waited for the disk goes on.
+    Loaded { node: u16, incarnation: u32 },
 }
 
 /// The threads that have a timer.

@@ -9,6 +9,7 @@
 //! processor. On a calibrated machine, `threads` decides when each of these things is done.
 
 mod clients;
+mod cold;
 mod faults;
 mod glance;
 mod log;
@@ -33,6 +34,7 @@ use plimsoll::protocol::message::Message;
 use plimsoll::protocol::node::Counters;
 use plimsoll::store::versions::Flush;
 use plimsoll::time::Hlc;
+use plimsoll_core::internal::builds::carries_results;
 use plimsoll_core::internal::engine::{Call, Effect, Engine, Input};
 
 pub(crate) use glance::Glance;
@@ -280,6 +282,7 @@ impl Host {
         }
         self.allow_relaying(outside);
         self.start_threads(outside);
+        self.start_disk_threads(outside);
         self.step_now(time_us, 0, Input::Load(registry), outside);
     }
 
@@ -439,6 +442,7 @@ impl Host {
 
     fn carry_out(&mut self, effect: Effect<Caller>, outside: &mut Outside) {
         match effect {
+            Effect::Send { frame, .. } if outside.withholding == Some(self.place) && carries_results(&frame) => {}
             Effect::Send { to, frame } => self.send(to, frame.into(), outside),
             Effect::Relay(to, caller, call) => self.relay(to, caller, *call, outside),
             Effect::Write(write) => self.write(write, outside),

@@ -404,6 +404,11 @@ impl<C: Clients> World<C> {
                     self.look_for_the_end();
                 }
             }
+            Event::Loaded { node, incarnation } => {
+                if self.hosts[usize::from(node)].is_current(incarnation) {
+                    self.hosts[usize::from(node)].on_loaded(time_us, &mut self.outside);
+                }
+            }
             Event::Flushed { node, incarnation } => {
                 let host = &mut self.hosts[usize::from(node)];
                 if host.is_current(incarnation) {

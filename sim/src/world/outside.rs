@@ -61,6 +61,10 @@ pub(super) struct Outside {
     pub(super) machines: Option<Machines>,
     /// `None` unless nodes relay calls.
     pub(super) relays: Option<Relays>,
+    /// Set if the machines' data is larger than their memory.
+    pub(super) cold: Option<plimsoll_workload::random::Stream>,
+    /// The node whose results no longer reach its peers, because it is about to be lost.
+    pub(super) withholding: Option<usize>,
     /// The handles of the clients, if they use the library.
     pub(super) library: Option<Library>,
     /// Over QUIC: the last frame of each link, if it was lost. It goes with the next one again.
@@ -144,6 +148,8 @@ impl Outside {
             network: Network::new(scenario, &topology, seed),
             machines: Machines::new(scenario, seed),
             relays: None,
+            cold: None,
+            withholding: None,
             library: Library::new(scenario, &topology),
             echoes: (scenario.world.network.transport == Transport::Quic).then(BTreeMap::new),
             durability: Durability::new(topology.layout().cloned()),

@@ -45,7 +45,9 @@ impl Request {
     /// Splits off the ticket, which stays with the relaying node.
     pub(super) fn of(call: Call) -> (Self, Option<Ticket>) {
         match call {
-            Call::Submit { transaction, ticket } => (Self::Submit(transaction), Some(ticket)),
+            Call::Submit {
+                transaction, ticket, ..
+            } => (Self::Submit(transaction), Some(ticket)),
             Call::DryRun { mode, transaction, .. } => (Self::DryRun(mode, transaction), None),
             other => unreachable!("{other:?} runs no thunk, so any node can answer it"),
         }

@@ -106,6 +106,11 @@ impl<C: Clients> World<C> {
         self.set_read_machines(self.outside.library.is_some());
     }
 
+    /// Makes the data of all machines larger than their memory.
+    pub(crate) fn make_cold(&mut self, random: plimsoll_workload::random::Stream) {
+        self.outside.cold = Some(random);
+    }
+
     pub(super) fn on_relay_event(&mut self, time_us: u64, slot: u32) {
         let outside = &mut self.outside;
         match outside.take_relay_event(slot) {

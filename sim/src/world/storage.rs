@@ -291,6 +291,10 @@ impl Storage {
         self.flushed.get(&group).copied().unwrap_or_default()
     }
 
+    pub(super) fn disk(&self) -> &SimulatedDisk {
+        &self.disk
+    }
+
     /// How many bytes the disk holds.
     pub(super) fn used(&self) -> u64 {
         self.disk.used()

@@ -222,11 +222,10 @@ impl Plimsoll {
             let (registry, began) = (self.registry(), Instant::now());
             let (id, mut first) = (given.unwrap_or_else(|| self.next_id()), None);
             let may_choose = given.is_none() || self.shared.own.is_empty();
-            let (group, at_home) = may_choose
-                .then(|| destination(&registry, id, (thunk, arguments)))
-                .flatten()
-                .unzip();
-            let id = given.or(at_home).unwrap_or(id);
+            let known = given.and_then(|id| self.shared.steered.take(id));
+            let steering = known.or_else(|| may_choose.then(|| destination(&registry, id, (thunk, arguments)))?);
+            let id = given.or(steering.map(|steering| steering.id)).unwrap_or(id);
+            let (group, partition) = steering.map(|steering| (steering.group, steering.partition)).unzip();
             let admit = || client::admit_wrapped(&registry, id, thunk, arguments);
             let may_skip = is_plainly_open || self.needs_no_footprint();
             let unchecked = may_skip
@@ -240,7 +239,7 @@ impl Plimsoll {
                     let is_sole = false;
                     return Ok(Settled { settlement, is_sole });
                 }
-                match self.race_for(transaction, group).await {
+                match self.race_for(transaction, group, partition.flatten()).await {
                     // If the call itself is at fault, that is the error. It may also fit only
                     // without the wrapper.
                     Err(SubmitError::Refused(_) | SubmitError::Unavailable(_))
@@ -257,7 +256,7 @@ impl Plimsoll {
             if !registry.finds_keys(thunk) {
                 let transaction =
                     client::admit(&registry, id, thunk.clone(), registry.bare_arguments(thunk, arguments))?;
-                return self.race_for(transaction, None).await;
+                return self.race_for(transaction, None, None).await;
             }
             // Each call copies its future several times, so the rarer ways are kept out of it.
             let is_free = given.is_none() && first.is_none();
@@ -273,7 +272,7 @@ impl Plimsoll {
     /// safe: a transaction in doubt is submitted again under the same id.
     #[inline(never)]
     pub(crate) fn settle(&self, transaction: Transaction) -> Compiled<'_, Result<Settlement, SubmitError>> {
-        Box::pin(async move { Ok(self.race_for(transaction, None).await?.settlement) })
+        Box::pin(async move { Ok(self.race_for(transaction, None, None).await?.settlement) })
     }
 
     /// See [`is_plainly_open`]. A handle that leaves all checks to a node need not know.
@@ -296,7 +295,12 @@ impl Plimsoll {
         }
     }
 
-    async fn race_for(&self, mut transaction: Transaction, group: Option<GroupId>) -> Result<Settled, SubmitError> {
+    async fn race_for(
+        &self,
+        mut transaction: Transaction,
+        group: Option<GroupId>,
+        partition: Option<u64>,
+    ) -> Result<Settled, SubmitError> {
         check_runtime()?;
         let is_confined = self.confine(&mut transaction)?;
         self.check_transaction(&transaction).map_err(SubmitError::Refused)?;
@@ -312,7 +316,7 @@ impl Plimsoll {
         let is_open = matches!(&ranges[..], [range] if *range == everything());
         let mut spare = is_open.then(|| std::mem::take(ranges));
         let submit = |replica: &Calls| {
-            self.scoped(replica).submit(|| {
+            self.scoped(replica).submit(partition, || {
                 let mut copy = transaction.clone();
                 if is_open {
                     copy.footprint.ranges = spare.take().unwrap_or_else(|| vec![everything()]);

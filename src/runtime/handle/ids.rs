@@ -1,8 +1,10 @@
 //! Ids whose home is the group of their call, so that the call involves no other one (I-34).
 
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use plimsoll_core::internal::groups::{destination, steers_ids};
+use plimsoll_core::internal::groups::{Steering, destination, steers_ids};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -20,6 +22,28 @@ static PROBES: Semaphore = Semaphore::const_new(4);
 /// After this long a call goes on under any id, which only costs more.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
 
+/// Most ids are used at once, and an older one only costs a dry run.
+const STEERED_MAX: usize = 4_096;
+
+/// Where the calls belong whose ids were made last, until they are submitted.
+#[derive(Default)]
+pub(super) struct Steered(Mutex<BTreeMap<TransactionId, Steering>>);
+
+impl Steered {
+    fn keep(&self, steering: Steering) -> TransactionId {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if all.len() == STEERED_MAX {
+            all.pop_first();
+        }
+        all.insert(steering.id, steering);
+        steering.id
+    }
+
+    pub(super) fn take(&self, id: TransactionId) -> Option<Steering> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&id)
+    }
+}
+
 impl Plimsoll {
     /// Returns a new id for this call, to be stored and then given to
     /// [`submit_as`](Self::submit_as).
@@ -32,7 +56,7 @@ impl Plimsoll {
         let (registry, id) = (self.registry(), self.next_id());
         let arguments = steers_ids(&registry).then(|| client::arguments(thunk).ok()).flatten();
         let found = arguments.and_then(|arguments| destination(&registry, id, (&ThunkId::of::<T>(), &arguments)));
-        found.map_or(id, |(_, at_home)| at_home)
+        found.map_or(id, |found| self.shared.steered.keep(found))
     }
 
     /// The same for a client's call, whose thunk may be slow, deep or forbidden to it.
@@ -58,6 +82,6 @@ impl Plimsoll {
             .await
             .ok()
             .flatten()
-            .map_or(id, |(_, at_home)| at_home)
+            .map_or(id, |found| self.shared.steered.keep(found))
     }
 }

@@ -265,7 +265,7 @@ mod tests {
         // The first replica is only slow, unless it is said to be silent.
         let ask = async || {
             let transaction = || client::resolve(Plimsoll::new_id(), Plimsoll::new_id());
-            let hand_over = |replica: &Calls| replica.submit(transaction);
+            let hand_over = |replica: &Calls| replica.submit(None, transaction);
             let mut running = Running::new(shared, database.question(Kind::DryRun(ReadMode::Strict), 0));
             running.run(hand_over, |replica, _| Ok(replica.node)).await.ok()
         };

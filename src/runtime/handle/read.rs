@@ -20,6 +20,7 @@ use crate::protocol::{Query, ReadMode, Scan};
 use crate::query::PageEnd;
 use crate::runtime::mail::calls::Calls;
 use crate::time::Hlc;
+use plimsoll_core::internal::cold::{self, ColdRead};
 use plimsoll_core::internal::engine::Call;
 
 impl Plimsoll {
@@ -110,8 +111,9 @@ impl Plimsoll {
         if query.parts() > 0 || mode != ReadMode::Strict {
             mode = self.local_mode(mode).await?;
         }
-        let page = match self.shared.read_here(|reader| reader.read(mode, query)) {
-            Some(page) => page,
+        let page = match self.shared.read_here(|reader| cold::read_here(reader, mode, query)) {
+            Some(Ok(page)) => page,
+            Some(Err(read)) => Box::pin(read_cold(self, read, mode, query)).await?,
             // To copy this large future would be much of the cost of a read on this thread.
             None => Box::pin(ask(self, mode, query)).await?,
         };
@@ -207,6 +209,21 @@ async fn ask(database: &Plimsoll, mode: ReadMode, query: &Query) -> Result<Page,
     };
     let home = database.members_with(query).unwrap_or_default();
     database.read_anywhere(Kind::Read(mode), &home, call, page).await
+}
+
+/// Has a disk thread read a page. If it cannot, the replicas are asked, which say why.
+async fn read_cold(database: &Plimsoll, read: ColdRead, mode: ReadMode, query: &Query) -> Result<Page, ReadError> {
+    let (sender, page) = tokio::sync::oneshot::channel();
+    read.start(
+        query.clone(),
+        sender,
+        |to| !to.is_closed(),
+        |to, page| drop(to.send(page)),
+    );
+    match page.await {
+        Ok(page) => Ok(page),
+        Err(_) => ask(database, mode, query).await,
+    }
 }
 
 #[cfg(test)]

@@ -95,6 +95,7 @@ pub(crate) struct Shared {
     pub(crate) deadline: Duration,
     /// That of each replica of this process, if there is one.
     pub(crate) budget: OnceLock<Budget>,
+    pub(super) steered: super::ids::Steered,
     pub(crate) process: OnceLock<Arc<Process>>,
     /// Tells builds of the program apart, if it has replicas and tables.
     pub(crate) build: OnceLock<u64>,
@@ -166,6 +167,7 @@ impl Shared {
             code,
             deadline,
             budget: OnceLock::new(),
+            steered: Default::default(),
             process: OnceLock::new(),
             build: OnceLock::new(),
             reopened: OnceLock::new(),

@@ -222,7 +222,7 @@ impl Calls {
     /// Reads a page on this thread, without a call. Returns `None` where the replica must be asked,
     /// see [`LocalReader::read`].
     pub(crate) fn read_here(&self, mode: ReadMode, query: &Query) -> Option<Page> {
-        self.reader.get()?.read(mode, query)
+        plimsoll_core::internal::cold::read_here(self.reader.get()?, mode, query)?.ok()
     }
 
     /// Whether this is a replica of this process that serves, and has evaluated up to `bound`.
@@ -275,6 +275,7 @@ impl Calls {
     /// of its answer; that closes without an answer if the replica stops.
     pub(crate) fn submit(
         &self,
+        partition: Option<u64>,
         transaction: impl FnOnce() -> Transaction,
     ) -> Result<oneshot::Receiver<Answer>, NotTaken> {
         if self.has_stopped() {
@@ -283,7 +284,11 @@ impl Calls {
         let enter = self.terms.gate.enter();
         let ticket = enter.map_err(|refusal| NotTaken::Refused(self.refuse(refusal)))?;
         let transaction = transaction();
-        self.send(Call::Submit { transaction, ticket })
+        self.send(Call::Submit {
+            transaction,
+            ticket,
+            partition,
+        })
     }
 
     /// Admits a transaction of the client for which calls are made, by [the client's
@@ -367,7 +372,7 @@ mod tests {
         let gate = Gate::new(0);
         let (calls, mut taken) = Calls::new(NodeId::new(1), Arc::clone(&gate));
         assert!(calls.check_room().is_err());
-        assert!(calls.submit(|| unreachable!("there is no room for it")).is_err());
+        assert!(calls.submit(None, || unreachable!("there is no room for it")).is_err());
         let _answer = calls.send(Call::Inspect).expect("there is room for a question");
         let (caller, _) = taken.try_recv().expect("it was sent");
         caller.send(Answer::Reply(Reply::Refused(Refusal::ClockExhausted)));

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use plimsoll_core::internal::cold::Waiter;
 use plimsoll_core::internal::engine::Question;
 use plimsoll_core::internal::pool::{LongRun, Pool, RunId, Turn};
 
@@ -10,6 +11,9 @@ use super::calls::Caller;
 use crate::runtime::time::Clocks;
 use crate::thunk::Registry;
 use crate::time::Monotonic;
+
+/// After a wait for the disk no thread ends for this long, since further waits will need them.
+const SPARE_FOR: Duration = Duration::from_secs(1);
 
 pub(crate) struct SharedPool {
     state: Mutex<State>,
@@ -25,6 +29,7 @@ struct State {
     threads: usize,
     /// How many of the threads wait for work, or are about to.
     idle: usize,
+    spare_until: Monotonic,
     has_ended: bool,
 }
 
@@ -50,6 +55,7 @@ impl SharedPool {
             registry: Arc::default(),
             threads: 0,
             idle: 0,
+            spare_until: Monotonic::default(),
             has_ended: false,
         };
         Arc::new(Self {
@@ -111,7 +117,25 @@ impl SharedPool {
     }
 }
 
+/// Lets other calls begin while a run waits for the disk.
+struct Running(Arc<SharedPool>, RunId);
+
+impl Waiter for Running {
+    fn set_waiting(&self, is_waiting: bool) {
+        let mut state = self.0.state();
+        state.pool.set_awaiting_disk(self.1, is_waiting);
+        state.spare_until = self.0.clocks.now().monotonic.plus(SPARE_FOR);
+        if is_waiting && state.pool.has_waiting() {
+            self.0.changed.notify_one();
+        }
+    }
+}
+
 impl Seat {
+    pub(crate) fn waiter(&self, run: RunId) -> Arc<dyn Waiter> {
+        Arc::new(Running(Arc::clone(&self.shared), run))
+    }
+
     pub(crate) fn another(&self) -> Self {
         self.shared.seat()
     }
@@ -122,7 +146,7 @@ impl Seat {
         let mut state = self.shared.state();
         if let Some(run) = ended {
             state.pool.on_ended(run);
-            if state.idle > state.size {
+            if state.idle > state.size && clocks.now().monotonic >= state.spare_until {
                 changed.notify_one();
                 return None;
             }

@@ -248,6 +248,7 @@ impl Builder {
                 limit: MEMBERS_MAX,
             })?;
         let (budget, options) = self.memory.of_each(nodes.len())?;
+        machine::keep_heaps_small(budget);
         let code = Code::new(self.thunks.into_registry()?);
         let mut implied = implied_rules(&code.current(), &self.rules);
         if let Some(folder) = self.folder.clone().filter(|_| self.groups > 1) {
@@ -303,7 +304,6 @@ impl Builder {
         // If `shared` is dropped from here on, it stops what was started.
         let shared = Shared::here(handles, Arc::clone(&code), self.deadline, None);
         shared.budget.get_or_init(|| budget);
-        machine::keep_heaps_small(budget);
         let mut stores = stores.into_iter();
         let count = self.replicas;
         for (number, (node, inbox)) in (0..count).zip(nodes.into_iter().zip(receivers)) {

@@ -299,6 +299,7 @@ impl NodeBuilder {
         builds::set_build(&mut registry, program);
         let code = Code::new(registry);
         let (budget, options) = self.memory.of_each(1)?;
+        machine::keep_heaps_small(budget);
         let bounds = self.bounds.within(budget.in_flight_bytes());
         let event_loop = EventLoop::start(own)?;
         let endpoint = Arc::new(endpoint_when_free(&event_loop, self.listen, &self.credentials, bounds).await?);
@@ -340,7 +341,6 @@ impl NodeBuilder {
         let shared = Shared::here(vec![handle], code, self.deadline, Some(network));
         shared.budget.get_or_init(|| budget);
         shared.process.get_or_init(|| process);
-        machine::keep_heaps_small(budget);
         let starting = Starting {
             event_loop,
             cluster: self.credentials.cluster(),

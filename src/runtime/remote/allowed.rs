@@ -37,8 +37,10 @@ fn needed(request: &Request) -> Role {
         Request::Process | Request::BackedUp(_) | Request::Layout | Request::Groups => Role::Reader,
         Request::Results(..) => Role::Node,
         Request::Builds | Request::Healing | Request::Testimony | Request::Written(_) => Role::Reader,
-        Request::Typed(call) | Request::Ignoring(call, _) if call.dry_run.is_some() => Role::Reader,
-        Request::Submit { .. } | Request::Typed(_) | Request::Ignoring(..) => Role::Writer,
+        Request::Typed(call) | Request::Ignoring(call, _) | Request::Within(call, _) if call.dry_run.is_some() => {
+            Role::Reader
+        }
+        Request::Submit { .. } | Request::Typed(_) | Request::Ignoring(..) | Request::Within(..) => Role::Writer,
         Request::Change(_) | Request::Resume(_) | Request::Scrub => Role::Admin,
     }
 }
@@ -72,7 +74,12 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
             Request::Inspect | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Ok(()),
             Request::Trace(_) | Request::Code | Request::Health | Request::Process | Request::Results(..) => Ok(()),
             Request::Layout | Request::Groups | Request::Resume(_) | Request::Typed(_) | Request::Builds => Ok(()),
-            Request::Healing | Request::Scrub | Request::Testimony | Request::Ignoring(..) | Request::Uptime => Ok(()),
+            Request::Healing
+            | Request::Scrub
+            | Request::Testimony
+            | Request::Ignoring(..)
+            | Request::Within(..)
+            | Request::Uptime => Ok(()),
             Request::LongRuns => Ok(()),
             // The answer has only keys that the caller may read.
             Request::Written(_) => Ok(()),

@@ -390,10 +390,17 @@ impl Remote {
             self.typing.reset();
         }
         let requests = calls.filter_map(|(caller, call)| {
+            let partition = match call {
+                Call::Submit { partition, .. } => partition,
+                _ => None,
+            };
             let (mut request, ticket) = Request::of(call)?;
             let mut call = UnderWay::begin(self, &request, (caller, ticket));
             if let Some(registry) = &registry {
                 request = self.typing.typed(request, registry, None, call.caller.ignored());
+            }
+            if let Some(partition) = partition {
+                request = self.typing.within(request, partition);
             }
             call.sent = Sent::of(&request);
             Some((request, call))

@@ -21,8 +21,8 @@ const PLAIN: u8 = 2;
 #[derive(Default)]
 pub(super) struct Typing {
     form: AtomicU8,
-    /// Whether its release cannot be told of ignored fields, as before 0.4.0.
-    lacks_ignoring: AtomicBool,
+    /// Whether its release cannot be told of ignored fields and of partitions, as before 0.4.0.
+    lacks_extensions: AtomicBool,
 }
 
 /// Which kind of request has carried a call.
@@ -30,14 +30,14 @@ pub(super) struct Typing {
 pub(super) enum Sent {
     Plain,
     Typed,
-    Ignoring,
+    Extended,
 }
 
 impl Sent {
     pub(super) fn of(request: &Request) -> Self {
         match request {
             Request::Typed(_) => Self::Typed,
-            Request::Ignoring(..) => Self::Ignoring,
+            Request::Ignoring(..) | Request::Within(..) => Self::Extended,
             _ => Self::Plain,
         }
     }
@@ -46,7 +46,7 @@ impl Sent {
 impl Typing {
     pub(super) fn reset(&self) {
         self.form.store(SIGNED, Ordering::Relaxed);
-        self.lacks_ignoring.store(false, Ordering::Relaxed);
+        self.lacks_extensions.store(false, Ordering::Relaxed);
     }
 
     /// The request in the form that the node needs. A member `relays` every call in this way.
@@ -89,17 +89,25 @@ impl Typing {
                 Box::new((client.name.to_string(), scope.keys, scope.thunks))
             }),
         };
-        match ignored.filter(|_| !self.lacks_ignoring.load(Ordering::Relaxed)) {
+        match ignored.filter(|_| !self.lacks_extensions.load(Ordering::Relaxed)) {
             Some(ignored) => Request::Ignoring(call, Box::new(ignored.clone())),
             None => Request::Typed(call),
+        }
+    }
+
+    /// Adds the partition of its first key to a transaction, if the node can be told of it.
+    pub(super) fn within(&self, request: Request, partition: u64) -> Request {
+        match request {
+            Request::Typed(call) if !self.lacks_extensions.load(Ordering::Relaxed) => Request::Within(call, partition),
+            request => request,
         }
     }
 
     /// Takes the response to a request. Returns whether that must be sent in another form.
     pub(super) fn learns_from(&self, sent: Sent, response: &Response) -> bool {
         match (sent, response) {
-            (Sent::Typed | Sent::Ignoring, Response::OtherSignature) => self.form.store(NAMED, Ordering::Relaxed),
-            (Sent::Ignoring, Response::Malformed(_)) => self.lacks_ignoring.store(true, Ordering::Relaxed),
+            (Sent::Typed | Sent::Extended, Response::OtherSignature) => self.form.store(NAMED, Ordering::Relaxed),
+            (Sent::Extended, Response::Malformed(_)) => self.lacks_extensions.store(true, Ordering::Relaxed),
             (Sent::Typed, Response::Malformed(_)) => self.form.store(PLAIN, Ordering::Relaxed),
             _ => return false,
         }
@@ -130,6 +138,6 @@ mod tests {
             (Sent::Typed, SIGNED)
         ));
         typing.reset();
-        assert!(matches!(sent(), Sent::Ignoring));
+        assert!(matches!(sent(), Sent::Extended));
     }
 }

@@ -91,6 +91,8 @@ pub(crate) enum Request {
     Uptime,
     /// Asks which queries and dry runs have been running for seconds.
     LongRuns,
+    /// A transaction whose first key lies in the partition with this hash.
+    Within(Typed, u64),
 }
 
 /// Those keys, and the active build.
@@ -141,7 +143,9 @@ impl Request {
     /// a replica of this process can answer.
     pub(crate) fn of(call: Call) -> Option<(Self, Option<Ticket>)> {
         let request = match call {
-            Call::Submit { transaction, ticket } => {
+            Call::Submit {
+                transaction, ticket, ..
+            } => {
                 let request = Self::Submit {
                     id: transaction.id,
                     thunk: transaction.thunk,

@@ -187,7 +187,12 @@ impl Session {
 
     /// Answers a request or passes it on. Returns the rest of the work if that has to wait.
     fn take(self: &Arc<Self>, arrival: &Arrival, bytes: Bytes, duty: Duty) -> Option<Later> {
+        let mut partition = None;
         let (mut request, ignored) = match decode(&bytes) {
+            Ok(Request::Within(call, first)) => {
+                partition = Some(first);
+                (Request::Typed(call), None)
+            }
             Ok(Request::Ignoring(call, ignored)) => (Request::Typed(call), Some(ignored)),
             Ok(request) => (request, None),
             Err(error) => return self.dispatch(arrival, Err(Response::Malformed(error).into()), duty),
@@ -206,7 +211,12 @@ impl Session {
             Err(response) => return self.dispatch(arrival, Err(response), duty),
         };
         match ignored {
-            None => session.dispatch(arrival, session.translated(arrival, request), duty),
+            None => match session.translated(arrival, request) {
+                Ok(Request::Submit { id, thunk, arguments }) => {
+                    session.enter(arrival, (id, thunk, arguments), partition, duty)
+                }
+                request => session.dispatch(arrival, request, duty),
+            },
             Some(ignored) => session.take_ignoring(arrival, (request, ignored.into()), duty),
         }
     }
@@ -308,7 +318,9 @@ impl Session {
         duty: Duty,
     ) -> Option<Later> {
         let call = match request {
-            Ok(Request::Submit { id, thunk, arguments }) => return self.enter(arrival, (id, thunk, arguments), duty),
+            Ok(Request::Submit { id, thunk, arguments }) => {
+                return self.enter(arrival, (id, thunk, arguments), None, duty);
+            }
             Ok(Request::Read { mode, query }) => Call::Read { mode, query },
             Ok(Request::Status(id)) => return Some(Box::pin(Arc::clone(self).look_up(id, duty))),
             Ok(Request::Written(poll)) => return Some(Arc::clone(self).tell_written(poll, duty)),
@@ -358,14 +370,16 @@ impl Session {
     }
 
     /// Asks for the admission of a transaction, and submits it.
-    fn enter(self: &Arc<Self>, arrival: &Arrival, sent: Sent, duty: Duty) -> Option<Later> {
+    fn enter(self: &Arc<Self>, arrival: &Arrival, sent: Sent, partition: Option<u64>, duty: Duty) -> Option<Later> {
         let (_, thunk, arguments) = &sent;
         let intent = (arguments.as_bytes().len() <= LOOP_BYTES_MAX).then(|| Intent::of(thunk, arguments));
         let quick = intent.as_ref().filter(|intent| !may_restore(intent));
         match quick.map(|intent| self.calls.enter(intent, arrival.now)) {
-            Some(Ok(ticket)) => self.submit(&arrival.registry, (sent, ticket), duty),
+            Some(Ok(ticket)) => self.submit(&arrival.registry, (sent, ticket), partition, duty),
             Some(Err(NotLetIn::Refused(refusal))) => self.respond(duty, self.refused(refusal)),
-            Some(Err(NotLetIn::Until(_))) | None => return Some(Box::pin(Arc::clone(self).enter_later(sent, duty))),
+            Some(Err(NotLetIn::Until(_))) | None => {
+                return Some(Box::pin(Arc::clone(self).enter_later(sent, partition, duty)));
+            }
         }
         None
     }
@@ -381,7 +395,7 @@ impl Session {
         }
     }
 
-    async fn enter_later(self: Arc<Self>, sent: Sent, duty: Duty) {
+    async fn enter_later(self: Arc<Self>, sent: Sent, partition: Option<u64>, duty: Duty) {
         if let Err(refusal) = self.check_marks(sent.clone()).await {
             return self.respond(duty, self.refused(refusal));
         }
@@ -399,7 +413,7 @@ impl Session {
             Door::Open(ticket) => {
                 let bytes = arguments.as_bytes().len();
                 by_size(bytes, move || {
-                    self.submit(&self.served.code.current(), (sent, ticket), duty)
+                    self.submit(&self.served.code.current(), (sent, ticket), partition, duty)
                 })
                 .await;
             }
@@ -411,13 +425,27 @@ impl Session {
         }
     }
 
-    fn submit(&self, registry: &Registry, ((id, thunk, arguments), ticket): (Sent, Ticket), duty: Duty) {
+    fn submit(
+        &self,
+        registry: &Registry,
+        ((id, thunk, arguments), ticket): (Sent, Ticket),
+        partition: Option<u64>,
+        duty: Duty,
+    ) {
         let (arguments, respond) = match confined(&self.caller, &thunk, &arguments) {
             Some(confined) => (confined, &self.respond_confined),
             None => (arguments, &self.respond),
         };
         match self.admit(registry, (id, thunk, arguments)) {
-            Ok(transaction) => self.forward(Call::Submit { transaction, ticket }, duty, respond),
+            Ok(transaction) => self.forward(
+                Call::Submit {
+                    transaction,
+                    ticket,
+                    partition,
+                },
+                duty,
+                respond,
+            ),
             Err(refusal) => {
                 // Its place is free before the client hears of it.
                 drop(ticket);
@@ -508,6 +536,7 @@ impl Session {
         match request {
             Request::Typed(_)
             | Request::Ignoring(..)
+            | Request::Within(..)
             | Request::Submit { .. }
             | Request::Read { .. }
             | Request::Status(_)

@@ -1,5 +1,6 @@
 //! The threads of a replica: its event loop, and one for each other machine of its engine.
 
+mod disk;
 pub(crate) mod event_loop;
 mod gather;
 mod load;

@@ -3,6 +3,7 @@
 
 use std::thread;
 
+use plimsoll_core::internal::cold::tell_of_waits;
 use plimsoll_core::internal::engine::{Input, Question, RunReader};
 use plimsoll_core::internal::pool::Turn;
 
@@ -43,6 +44,7 @@ fn serve<S: ReplicaState + 'static>(seat: &mut Seat, mut reader: Reader<S, Calle
             Turn::Refuse(question, refusal) => done.push(question.refused(refusal)),
             Turn::Run(run, question) => {
                 ended = Some(run);
+                let _told = tell_of_waits(seat.waiter(run));
                 let mut questions = [Question::Load(registry), question].into_iter();
                 if let Err(error) = questions.try_for_each(|question| reader.run(question, &mut done)) {
                     return drop(outlets.engine.send(Input::Failed(error.to_string())));

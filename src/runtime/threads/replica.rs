@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::task::coop::unconstrained;
 
+use super::disk::DiskThreads;
 use super::event_loop::{EventLoop, thread_of};
 use super::gather::Gathering;
 use super::stack::evaluating;
@@ -73,7 +74,9 @@ where
     let (writes, to_write) = mpsc::channel();
     let (work, orders) = mpsc::channel();
     let (questions, asked) = mpsc::channel();
+    let (disk_threads, cold) = DiskThreads::beside(&parts.worker, format!("plimsoll-{id}-disk"))?;
     let outlets = Outlets {
+        cold,
         node: id,
         folder: parts.folder,
         engine: inputs_in.clone(),
@@ -172,6 +175,7 @@ where
             pipeline.give_up(record, evaluated);
         }
         trials.join(ENDING);
+        disk_threads.end(ENDING);
         let others = helpers.into_iter().map(|thread| Some(thread).filter(ends));
         let threads = [Some(log_thread), works, Some(flush_thread), Some(read_thread)].into_iter().chain(others);
         for thread in threads.flatten() {

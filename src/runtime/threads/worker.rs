@@ -7,6 +7,7 @@ use std::sync::mpsc::{Receiver, Sender};
 
 use tokio::sync::mpsc::UnboundedSender;
 
+use super::disk::AskCold;
 use crate::driver::{Dump, Reader, Worker};
 use crate::id::NodeId;
 use crate::replica::ReplicaState;
@@ -31,6 +32,7 @@ pub(crate) struct Outlets {
     pub(crate) folder: Option<PathBuf>,
     pub(crate) engine: UnboundedSender<Input<Caller>>,
     pub(crate) reader: Sender<Asked>,
+    pub(super) cold: AskCold,
 }
 
 /// Evaluates until the replica stops or the state fails. After a failure it tells the engine why.
@@ -90,6 +92,7 @@ impl Outlets {
                 Done::Report(report) => drop(self.engine.send(Input::Report(report))),
                 Done::Answer(caller, answer) => caller.send(answer),
                 Done::Ask(question) => drop(self.reader.send(Some(question))),
+                Done::Cold(question) => (self.cold)(question, self.clone()),
                 Done::Dump(dump) => self.keep(&dump),
             }
         }

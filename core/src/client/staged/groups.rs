@@ -49,7 +49,11 @@ impl Course {
         };
         let home = self
             .group
-            .or_else(|| layout.destination(&self.registry, self.id, (&last.thunk, &last.arguments)))
+            .or_else(|| {
+                layout
+                    .destination(&self.registry, self.id, (&last.thunk, &last.arguments))
+                    .map(|(group, _)| group)
+            })
             .or_else(|| {
                 let Footprint { reads, writes, .. } = declared().and(&self.found[1]);
                 Some(

@@ -24,6 +24,9 @@ use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction};
 const CALLS_PER_MISS: u32 = 64;
 const CALLS_MAX: u32 = 64 * CALLS_PER_MISS;
 
+/// A thunk needs no more dry runs after so many in a row have stayed in their first partition.
+const LOCAL_RUNS_MIN: u32 = 8;
+
 #[derive(Debug, Default)]
 pub(crate) struct Claiming {
     calls: BTreeMap<RequestId, ClaimedCall>,
@@ -37,6 +40,8 @@ struct ClaimedCall {
     transaction: Transaction,
     thunk: ThunkId,
     claims: Claims,
+    /// The partition of its first key, as its handle says.
+    partition: Option<u64>,
     /// The oldest snapshot for its dry run, if it needs one now.
     tries_from: Option<Hlc>,
     was_tried: bool,
@@ -51,6 +56,8 @@ struct MissHistory {
     lessons: BTreeMap<Lesson, u32>,
     /// The thunk leaves the partitions that it names.
     strays: u32,
+    /// How many of its last dry runs have stayed in the partition of their first key.
+    local_runs: u32,
 }
 
 /// What the engine does next for a call.
@@ -89,6 +96,7 @@ impl Claiming {
         cx: &Context,
         request: RequestId,
         mut transaction: Transaction,
+        partition: Option<u64>,
     ) -> Option<Transaction> {
         if !cx.host.is_divided {
             return Some(transaction);
@@ -96,11 +104,15 @@ impl Claiming {
         Claim::strip(&mut transaction.footprint);
         let submitted = Header::of(&transaction).call;
         if is_open_everywhere(&submitted) {
-            let ((claims, tries_from), thunk) = (self.first_claims(cx, &transaction, &submitted), submitted.thunk);
+            let ((claims, tries_from), thunk) = (
+                self.first_claims(cx, &transaction, &submitted, partition),
+                submitted.thunk,
+            );
             let call = ClaimedCall {
                 transaction,
                 thunk,
                 claims,
+                partition,
                 tries_from,
                 was_tried: false,
                 misses: 0,
@@ -126,6 +138,7 @@ impl Claiming {
         cx: &Context,
         transaction: &Transaction,
         submitted: &Submitted<'_>,
+        partition: Option<u64>,
     ) -> (Claims, Option<Hlc>) {
         let (map, registry, thunk) = (cx.host.layout().map(), &cx.registry, submitted.thunk.clone());
         let (mut claims, history) = (Claims::default(), self.history.get(&thunk));
@@ -136,7 +149,9 @@ impl Claiming {
                 declared.reads.retain(|key| !key.is_system());
                 let job = wrapped.keys.run().map(|run| run.id.job_key());
                 claims.add(map, declared.write_all(job.clone()));
-                let named = registry.partitions((&thunk, &wrapped.arguments));
+                let mut named = registry.partitions((&thunk, &wrapped.arguments));
+                let stays = history.is_some_and(|history| history.local_runs >= LOCAL_RUNS_MIN);
+                named.extend(partition.filter(|_| stays && named.is_empty()));
                 named.iter().for_each(|hash| claims.add_partition(map, *hash));
                 // Across groups, a dry run saves fetches that other transactions would wait for.
                 let is_local = !named.is_empty()
@@ -183,6 +198,14 @@ impl Claiming {
             Ok(touched) => {
                 call.missed.take_if(|key| touched.may_read(key));
                 call.claims.add(map, touched);
+                if let Some(partition) = call.partition {
+                    let runs = &mut self.history.entry(call.thunk.clone()).or_default().local_runs;
+                    *runs = if call.claims.are_within(map, partition) {
+                        runs.saturating_add(1)
+                    } else {
+                        0
+                    };
+                }
             }
             Err(Answer::Reply(reply)) if !matches!(reply, Reply::Refused(Refusal::TooLarge { .. })) => {
                 return Some(reply);
@@ -235,7 +258,7 @@ impl ClaimedCall {
 
     fn with_claims(&mut self, cx: &Context, history: Option<&mut MissHistory>) -> Transaction {
         let (layout, claims) = (cx.host.layout(), &mut self.claims);
-        if let Some(MissHistory { lessons, strays }) = history {
+        if let Some(MissHistory { lessons, strays, .. }) = history {
             let missed = self.missed.take();
             if let Some(lesson) = missed.and_then(|key| claims.widen(layout.map(), &key, self.misses == 1)) {
                 let calls = lessons.entry(lesson).or_default();

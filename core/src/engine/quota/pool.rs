@@ -26,6 +26,9 @@ const STUCK_FROM: Duration = VERSION_RETENTION;
 /// How many threads all callers have together.
 const CALLERS_RUNS_MAX: usize = 64;
 
+/// How many runs of one owner and function there may be, with those that wait for the disk.
+const COLD_RUNS_MAX: usize = 24;
+
 /// Who has a share of the pool.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Owner {
@@ -65,6 +68,8 @@ struct Run {
     owner: Owner,
     function: ThunkId,
     began: Monotonic,
+    awaits_disk: bool,
+    has_awaited_disk: bool,
 }
 
 /// What to do with a call that has waited.
@@ -132,7 +137,10 @@ impl<T> Pool<T> {
     /// The next call to run or refuse. The owner with the fewest runs comes first, and equal ones
     /// take turns, as do the functions of an owner.
     pub fn next(&mut self, now: Monotonic) -> Option<Turn<T>> {
-        let young = self.running.values().filter(|run| now.since(run.began) < YOUNG_FOR);
+        let young = self
+            .running
+            .values()
+            .filter(|run| now.since(run.began) < YOUNG_FOR && !run.awaits_disk);
         let (has_room, mut best) = (young.count() < self.size, None);
         for (key @ (owner, function), queue) in &self.waiting {
             match self.obstacle(owner, function) {
@@ -153,8 +161,23 @@ impl<T> Pool<T> {
         self.last.0 += 1;
         self.served.insert(key.0.clone(), self.last);
         let (call, (owner, function), began) = (self.take(&key), key, now);
-        self.running.insert(self.last, Run { owner, function, began });
+        self.running.insert(
+            self.last,
+            Run {
+                owner,
+                function,
+                began,
+                awaits_disk: false,
+                has_awaited_disk: false,
+            },
+        );
         Some(Turn::Run(self.last, call))
+    }
+
+    /// Notes whether a function waits for the disk. Meanwhile it leaves its processor to others.
+    pub fn set_awaiting_disk(&mut self, run: RunId, awaits_disk: bool) {
+        let run = self.running.get_mut(&run).expect("it is running");
+        (run.awaits_disk, run.has_awaited_disk) = (awaits_disk, true);
     }
 
     /// Notes that a function has returned.
@@ -204,11 +227,15 @@ impl<T> Pool<T> {
             let since = runs().next_back().filter(|_| runs().count() >= limit)?.began;
             Some(Obstacle { what, limit, since })
         };
-        let is_same = |run: &Run| run.owner == *owner && run.function == *function;
+        let is_own = |run: &Run| run.owner == *owner;
+        let is_same = |run: &Run| is_own(run) && run.function == *function;
         // Transactions depend on the engine's runs, so callers must not be able to crowd those out.
         let is_callers = |run: &Run| run.owner != Owner::Engine && *owner != Owner::Engine;
-        reached("calls of this function by this client", self.size, &is_same)
-            .or_else(|| reached("functions of this client", 2 * self.size, &|run| run.owner == *owner))
+        let (of_function, of_owner) = ("calls of this function by this client", "functions of this client");
+        reached(of_function, self.size, &|run| is_same(run) && !run.awaits_disk)
+            .or_else(|| reached(of_function, COLD_RUNS_MAX, &is_same))
+            .or_else(|| reached(of_owner, 2 * self.size, &|run| is_own(run) && !run.has_awaited_disk))
+            .or_else(|| reached(of_owner, 2 * COLD_RUNS_MAX, &is_own))
             .or_else(|| reached("functions on this node", CALLERS_RUNS_MAX, &is_callers))
     }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use crate::engine::call::{Answer, Page};
 use crate::engine::quota::share::ClientShare;
+use crate::engine::state::pipeline::Pipeline;
 use crate::engine::state::published::Published;
 use crate::engine::state::shared::Shared;
 use crate::engine::state::snapshot::Snapshot;
@@ -23,6 +24,7 @@ use crate::query::{Query, ReadMode};
 use crate::replica::ReplicaState;
 use crate::store::hurry::hurried;
 use crate::thunk::View;
+use crate::thunk::unwind::catch;
 use crate::time::Hlc;
 
 /// Longer answers are left to the reader's thread.
@@ -36,11 +38,42 @@ pub struct LocalReader {
     state: Weak<dyn AnyState>,
 }
 
+/// A local read that needs the disk.
+#[derive(Debug)]
+pub struct ColdRead {
+    state: Weak<dyn AnyState>,
+    at: Hlc,
+}
+
+impl ColdRead {
+    /// Has a disk thread read the first slice, unless `is_wanted` says no by then. If that fails,
+    /// `receiver` is dropped, and the caller asks the node.
+    pub fn start<R: Send + 'static>(self, query: Query, receiver: R, is_wanted: fn(&R) -> bool, send: fn(R, Page)) {
+        let Some(state) = self.state.upgrade() else { return };
+        let threads = state
+            .pipeline()
+            .disk_threads
+            .get()
+            .expect("without them, reads wait themselves");
+        (threads.spawn)(Box::new(move || {
+            let state = self.state.upgrade().filter(|_| is_wanted(&receiver));
+            if let Some(page) = state.and_then(|state| state.await_slice(self.at, &query)) {
+                send(receiver, page);
+            }
+        }));
+    }
+}
+
 /// A state of any type.
 trait AnyState: Send + Sync {
     /// The first slice of what a query finds at an evaluated snapshot. Returns `None` if the
     /// snapshot cannot be read, or not at once.
     fn read_slice(&self, at: Hlc, query: &Query) -> Option<Page>;
+
+    /// The same for a thread that may wait for the worker.
+    fn await_slice(&self, at: Hlc, query: &Query) -> Option<Page>;
+
+    fn pipeline(&self) -> &Pipeline;
 
     /// Shows `read` an evaluated snapshot. Returns whether all of it could be read at once.
     fn show(&self, at: Hlc, read: &mut dyn FnMut(&dyn View)) -> bool;
@@ -61,8 +94,21 @@ impl<S: ReplicaState> AnyState for Shared<S> {
     fn show(&self, at: Hlc, read: &mut dyn FnMut(&dyn View)) -> bool {
         let snapshot = Snapshot::at_once(self, at);
         snapshot.for_function();
-        read(&snapshot);
-        snapshot.checked(()).is_ok()
+        // Only unwinding can stop a function at a miss without giving it an error.
+        let ended = self
+            .pipeline()
+            .unless_cold(cfg!(panic = "unwind"), || catch(|| read(&snapshot)));
+        matches!(ended, Some(Ok(()))) && snapshot.checked(()).is_ok()
+    }
+
+    fn await_slice(&self, at: Hlc, query: &Query) -> Option<Page> {
+        Snapshot::applied(self, at)
+            .read(query, &mut Pager::slice(at, PAGE_BYTES_MAX))
+            .ok()
+    }
+
+    fn pipeline(&self) -> &Pipeline {
+        Self::pipeline(self)
     }
 
     fn answer(&self, at: Hlc, query: &Query, share: Option<&Arc<ClientShare>>) -> Option<Answer> {
@@ -106,6 +152,19 @@ impl LocalReader {
     pub fn read(&self, mode: ReadMode, query: &Query) -> Option<Page> {
         let at = self.snapshot(mode).filter(|_| query.parts() <= QUERY_PARTS_MAX)?;
         self.state.upgrade()?.read_slice(at, query)
+    }
+
+    #[inline]
+    pub(crate) fn read_from_memory(&self, mode: ReadMode, query: &Query) -> Option<Result<Page, ColdRead>> {
+        let at = self.snapshot(mode).filter(|_| query.parts() <= QUERY_PARTS_MAX)?;
+        let state = self.state.upgrade()?;
+        match state.pipeline().unless_cold(true, || state.read_slice(at, query)) {
+            Some(page) => page.map(Ok),
+            None => Some(Err(ColdRead {
+                state: Weak::clone(&self.state),
+                at,
+            })),
+        }
     }
 
     fn snapshot(&self, mode: ReadMode) -> Option<Hlc> {

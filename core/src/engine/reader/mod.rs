@@ -56,15 +56,15 @@ impl<S: ReplicaState, C: Caller> Reader<S, C> {
     /// A reader beside this worker. There may be a second reader for dry runs. Watches belong to
     /// the first one.
     pub fn beside(worker: &Worker<S>) -> Self {
-        Self::of(worker.node, worker.shared())
+        Self::of(worker.node, worker.shared(), false)
     }
 
-    fn of(node: NodeId, shared: Arc<Shared<S>>) -> Self {
+    fn of(node: NodeId, shared: Arc<Shared<S>>, may_wait: bool) -> Self {
         Self {
             shared,
             registry: Arc::default(),
             watches: Watches::default(),
-            pages: Pages::default(),
+            pages: Pages::new(may_wait),
             inquiries: Inquiries::default(),
             node,
             pieces: Pieces::default(),
@@ -123,14 +123,32 @@ pub trait RunReader<C> {
     /// The store has failed. Stop the replica.
     fn run(&mut self, question: Question<C>, done: &mut Vec<Done<C>>) -> Result<(), StoreError>;
 
-    /// Another reader of the same replica, for one more thread.
+    /// Another reader of the same replica, for one more thread, which may wait for the disk.
     #[must_use]
     fn twin(&self) -> Self;
+
+    /// Answers a [cold](Done::Cold) question to its end, with a twin.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`run`](Self::run).
+    fn run_cold(&self, question: Question<C>, done: &mut Vec<Done<C>>) -> Result<(), StoreError>
+    where
+        Self: Sized,
+    {
+        let mut twin = self.twin();
+        twin.run(question, done)?;
+        while let Some(next) = done.iter().position(|one| matches!(one, Done::Ask(Question::GoOn))) {
+            done.remove(next);
+            twin.run(Question::GoOn, done)?;
+        }
+        Ok(())
+    }
 }
 
 impl<S: ReplicaState, C: Caller> RunReader<C> for Reader<S, C> {
     fn twin(&self) -> Self {
-        Self::of(self.node, Arc::clone(&self.shared))
+        Self::of(self.node, Arc::clone(&self.shared), true)
     }
 
     fn run(&mut self, question: Question<C>, done: &mut Vec<Done<C>>) -> Result<(), StoreError> {
@@ -138,11 +156,11 @@ impl<S: ReplicaState, C: Caller> RunReader<C> for Reader<S, C> {
         match question {
             Question::Read { at, query, caller } => {
                 let read = self.pages.begin(&self.shared, at, query, caller);
-                done.extend(read.map(|(caller, answer)| Done::Answer(caller, answer)));
+                done.extend(read);
             }
             Question::GoOn => {
                 let read = self.pages.go_on(&self.shared);
-                done.extend(read.map(|(caller, answer)| Done::Answer(caller, answer)));
+                done.extend(read);
                 done.extend(self.inquiries.go_on(&self.shared).map(Done::Report));
             }
             Question::Inquired(group, id, question) => {
@@ -155,8 +173,16 @@ impl<S: ReplicaState, C: Caller> RunReader<C> for Reader<S, C> {
                 query,
                 live_at,
             } => {
-                let part = part_of(&self.shared, (group, id.at), &query, Pager::of_groups(&query, live_at));
-                done.extend(part.map(|part| Done::Report(Report::of(group, News::Found(id, part)))));
+                let read = || part_of(&self.shared, (group, id.at), &query, Pager::of_groups(&query, live_at));
+                done.extend(match self.shared.pipeline().unless_cold(!self.pages.may_wait, read) {
+                    Some(part) => part.map(|part| Done::Report(Report::of(group, News::Found(id, part)))),
+                    None => Some(Done::Cold(Question::Part {
+                        group,
+                        id,
+                        query,
+                        live_at,
+                    })),
+                });
             }
             Question::Trial(request, mut trial) => {
                 trial.run((self.node, &self.registry), &self.shared);

@@ -12,6 +12,9 @@ use crate::store::versions::healing::ScrubCursor;
 /// How much one step reads, and a client's read waits for.
 const STEP_BYTES: u64 = 256 << 10;
 
+/// About how much a scrub reads in a minute.
+const BYTES_A_MINUTE: u64 = 240 << 20;
+
 /// What is left of a scrub.
 #[derive(Debug, Default)]
 pub(crate) struct Scrub {
@@ -40,6 +43,7 @@ impl Scrub {
                 groups,
                 ..Self::default()
             };
+            self.skip_by_time(root);
         }
         if let Some((next, bytes)) = shelf
             .filter(|_| !self.entries.is_empty())
@@ -48,14 +52,37 @@ impl Scrub {
             self.entries.start = next;
             return (bytes, false);
         }
-        let state = self.groups.last().and_then(|group| {
-            root.group(*group)
-                .or((*group == GroupId::ROOT).then(|| Arc::clone(root)))
-        });
+        let state = self.groups.last().and_then(|group| state_of(root, *group));
         let step = state.and_then(|state| Some(state.read().on_disk()?.versions().scrub_step(self.cursor)));
         let (bytes, next) = step.map_or((0, None), |step| step.take(STEP_BYTES));
         self.groups.pop_if(|_| next.is_none());
         self.cursor = next.unwrap_or_default();
         (bytes, self.groups.is_empty())
     }
+
+    /// Begins where a scrub would stand that has always been going round. A node that restarts
+    /// before its scrub is complete thus goes on about where it was.
+    fn skip_by_time<S: ReplicaState>(&mut self, root: &Arc<Shared<S>>) {
+        let states = Vec::from_iter(self.groups.iter().rev().filter_map(|group| state_of(root, *group)));
+        let bytes_of = |state: &Arc<Shared<S>>| state.read().stored_bytes().unwrap_or(0);
+        let minutes = states.iter().map(bytes_of).sum::<u64>().div_ceil(BYTES_A_MINUTE);
+        let now = root.published().bound().unwrap_or_default().unix_millis() / 60_000;
+        let mut skipped = now.checked_rem(minutes).unwrap_or(0) * BYTES_A_MINUTE;
+        for state in &states {
+            if skipped <= bytes_of(state) {
+                let cursor = state
+                    .read()
+                    .on_disk()
+                    .map(|state| state.versions().scrub_after(skipped));
+                self.cursor = cursor.unwrap_or_default();
+                return;
+            }
+            skipped = skipped.saturating_sub(bytes_of(state));
+            self.groups.rotate_right(1);
+        }
+    }
+}
+
+fn state_of<S>(root: &Arc<Shared<S>>, group: GroupId) -> Option<Arc<Shared<S>>> {
+    root.group(group).or((group == GroupId::ROOT).then(|| Arc::clone(root)))
 }

@@ -38,7 +38,7 @@ impl<S: ReplicaState> Watched for Shared<S> {
         // A question for no keys announces a watch, and all groups keep their changes for it.
         let (range, all) = (&search.query().range, KeyRange::from(Key::default()));
         let Some(owners) = self.owners(if range.is_empty() { &all } else { range }) else {
-            return self.read().seek(search);
+            return Ok(seek(self, search)?.0);
         };
         let bound = self.bound();
         let seek = |owner: &Self, search| seek_in_group(owner, bound, search);
@@ -48,17 +48,32 @@ impl<S: ReplicaState> Watched for Shared<S> {
     }
 }
 
+/// Takes a search one step further, and also returns the bound of the state. A step that has got
+/// on ends at its first wait for the disk.
+fn seek<S: ReplicaState>(shared: &Shared<S>, search: Search) -> Result<(Sought, Hlc), SnapshotError> {
+    let (start, mut last) = (search.passed().cloned(), Ok((Sought::Searching(search), Hlc::ZERO)));
+    shared.look(|state| {
+        last = match std::mem::replace(&mut last, Err(SnapshotError::Failed)) {
+            Ok((Sought::Searching(search), _)) if search.passed() == start.as_ref() => {
+                state.seek(search).map(|sought| (sought, state.evaluated()))
+            }
+            ended => ended,
+        };
+    });
+    last
+}
+
 /// Takes a search one step further in a group that has evaluated up to `bound`.
 pub(crate) fn seek_in_group<S: ReplicaState>(
     group: &Shared<S>,
     bound: Hlc,
     search: Search,
 ) -> Result<Sought, SnapshotError> {
-    let (end, state) = (|bound| Place::after(Timestamp::last_at(bound)), group.read());
-    let mut sought = state.seek(search)?;
+    let end = |bound| Place::after(Timestamp::last_at(bound));
+    let (mut sought, evaluated) = seek(group, search)?;
     // A state does not learn of a bound that its group has reached without records.
     if let Sought::Found(found) = &mut sought
-        && (end(state.evaluated())..end(bound)).contains(&found.upto)
+        && (end(evaluated)..end(bound)).contains(&found.upto)
     {
         found.upto = end(bound);
     }

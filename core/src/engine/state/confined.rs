@@ -37,6 +37,10 @@ impl<'a> Confined<'a> {
 }
 
 impl View for Confined<'_> {
+    fn announce(&self, keys: &[Key]) {
+        self.whole.announce(keys);
+    }
+
     fn get(&self, key: &Key) -> Option<Versioned> {
         if may_read(&self.client.scope, key) || Reservations::is_open_to_all(key) {
             return self.whole.get(key);

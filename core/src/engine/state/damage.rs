@@ -15,6 +15,8 @@ pub(crate) struct Condition {
     pub(crate) damage: Option<StoreError>,
     /// Whether only a snapshot helps.
     pub(crate) is_lost: bool,
+    /// Whether some rows are still readable, but no patch can bring back the others.
+    pub(crate) is_beyond_patches: bool,
     /// How many blocks are damaged or patched.
     pub(crate) flaws: usize,
     pub(crate) awaits_rewrite: bool,

@@ -53,6 +53,12 @@ impl Findings {
         Level::new(self.level.load(Ordering::Relaxed)).max(Level::OLDEST)
     }
 
+    /// Whether no node can return to a release that reads only plain runs. A node that waits for
+    /// its first snapshot learns that from a peer.
+    pub(crate) fn may_divide_runs(&self) -> bool {
+        self.level() >= Level::DIVIDED_RUNS || self.homes_by_id_since.get().is_some()
+    }
+
     pub(crate) fn raise_to(&self, level: Level) {
         self.level.fetch_max(level.number(), Ordering::Relaxed);
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::shared::Shared;
 use super::snapshot::Snapshot;
 use crate::engine::call::{Answer, Caller, Page};
+use crate::engine::messages::{Done, Question};
 use crate::engine::quota::ledger::{AnswerLedger, HeldBytes};
 use crate::executor::{self, Pager, SnapshotError, is_readable};
 use crate::groups::{Unread, Values};
@@ -33,16 +34,16 @@ struct Reading<C> {
 #[derive(Debug)]
 pub(crate) struct Pages<C> {
     begun: VecDeque<Reading<C>>,
-}
-
-impl<C> Default for Pages<C> {
-    fn default() -> Self {
-        let begun = VecDeque::new();
-        Self { begun }
-    }
+    /// Whether its thread may wait for the disk.
+    pub(crate) may_wait: bool,
 }
 
 impl<C: Caller> Pages<C> {
+    pub(crate) fn new(may_wait: bool) -> Self {
+        let begun = VecDeque::new();
+        Self { begun, may_wait }
+    }
+
     /// Whether there are pages to continue with.
     pub(crate) fn are_begun(&self) -> bool {
         !self.begun.is_empty()
@@ -55,7 +56,7 @@ impl<C: Caller> Pages<C> {
         at: Hlc,
         query: Query,
         caller: C,
-    ) -> Option<(C, Answer)> {
+    ) -> Option<Done<C>> {
         let (found, end) = (executor::Answer::default(), None);
         self.read_on(
             shared,
@@ -71,12 +72,12 @@ impl<C: Caller> Pages<C> {
 
     /// Reads the next slice of the page that has waited longest. Returns the answer if that was the
     /// last slice.
-    pub(crate) fn go_on<S: ReplicaState>(&mut self, shared: &Arc<Shared<S>>) -> Option<(C, Answer)> {
+    pub(crate) fn go_on<S: ReplicaState>(&mut self, shared: &Arc<Shared<S>>) -> Option<Done<C>> {
         let next = self.begun.pop_front()?;
         self.read_on(shared, next)
     }
 
-    fn read_on<S: ReplicaState>(&mut self, shared: &Arc<Shared<S>>, mut reading: Reading<C>) -> Option<(C, Answer)> {
+    fn read_on<S: ReplicaState>(&mut self, shared: &Arc<Shared<S>>, mut reading: Reading<C>) -> Option<Done<C>> {
         if reading.caller.is_gone() {
             // The caller's time is up, and it would not receive the answer.
             return None;
@@ -84,22 +85,32 @@ impl<C: Caller> Pages<C> {
         let (answers, share) = (shared.answers(), reading.caller.share());
         let room = answers.room(share).min(PAGE_BYTES_MAX - reading.bytes);
         let mut pager = Pager::slice(reading.page.at, room);
-        let slice = match Snapshot::new(shared, reading.page.at).read(&reading.rest, &mut pager) {
-            Ok(slice) => slice,
-            Err(error) => return Some((reading.caller, Answer::Rows(Err(error), HeldBytes::default()))),
+        let read = || Snapshot::new(shared, reading.page.at).read(&reading.rest, &mut pager);
+        let slice = match shared.pipeline().unless_cold(!self.may_wait, read) {
+            Some(Ok(slice)) => slice,
+            Some(Err(error)) => {
+                return Some(Done::Answer(
+                    reading.caller,
+                    Answer::Rows(Err(error), HeldBytes::default()),
+                ));
+            }
+            // The page ends here, and the caller asks for the next one.
+            None if reading.page.end.is_some() => return Some(reading.into_answer()),
+            None => {
+                let (at, query, caller) = (reading.page.at, reading.rest, reading.caller);
+                return Some(Done::Cold(Question::Read { at, query, caller }));
+            }
         };
         reading.held.push(answers.hold(share, pager.taken()));
         reading.bytes += pager.taken();
         let is_full = slice.end == Some(PageEnd::default());
         if is_full && reading.page.end.is_none() {
-            let refused = refused(answers);
-            return Some((reading.caller, refused));
+            return Some(Done::Answer(reading.caller, refused(answers)));
         }
         let is_last = is_full || slice.end.is_none();
         reading.take_in(slice);
         if is_last {
-            let held = HeldBytes::together(reading.held);
-            return Some((reading.caller, Answer::Rows(Ok(reading.page), held)));
+            return Some(reading.into_answer());
         }
         self.begun.push_back(reading);
         None
@@ -107,6 +118,10 @@ impl<C: Caller> Pages<C> {
 }
 
 impl<C> Reading<C> {
+    fn into_answer(self) -> Done<C> {
+        Done::Answer(self.caller, Answer::Rows(Ok(self.page), HeldBytes::together(self.held)))
+    }
+
     fn take_in(&mut self, slice: Page) {
         let is_within_range = self.page.end.as_ref().is_some_and(|end| end.within.is_some());
         self.page.found.append(slice.found, is_within_range);

@@ -7,10 +7,14 @@
 //! later records. It does not matter for the result which thread evaluates a record, and when.
 
 mod lane;
+mod prefetch;
 mod task;
 
+pub use prefetch::DiskJob;
+pub(crate) use prefetch::{DiskThreads, Prefetcher};
+
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, OnceLock, PoisonError};
 use std::time::Duration;
 
 use super::damage::Damage;
@@ -55,6 +59,7 @@ pub struct Pipeline {
     /// The node of this process, once it has a worker.
     pub(crate) node: Option<NodeId>,
     pub(crate) damage: Damage,
+    pub(crate) disk_threads: OnceLock<DiskThreads>,
 }
 
 #[derive(Debug, Default)]
@@ -84,6 +89,7 @@ struct Line {
     is_held_up: bool,
     /// Whether the worker waits for a helper.
     is_awaited: bool,
+    prefetch: prefetch::Prefetch,
     /// How many helpers have nothing to do.
     idle: usize,
     has_ended: bool,
@@ -253,6 +259,7 @@ impl Pipeline {
         line.lane(group).push(batch, void);
         line.lane(group).unclaimed += 1;
         self.call(&line);
+        self.call_prefetchers(line);
     }
 
     /// The worker has received the next batch of a lane.
@@ -614,8 +621,14 @@ impl Line {
     }
 
     fn wants_help(&self) -> bool {
-        let is_suspected = |lane: &Lane| lane.first().is_some_and(|first| first.hlc <= self.suspected_upto);
-        (self.is_costly || self.is_held_up) && !self.lanes.values().any(is_suspected)
+        (self.is_costly || self.is_held_up) && !self.has_suspects()
+    }
+
+    fn has_suspects(&self) -> bool {
+        self.lanes
+            .values()
+            .filter_map(Lane::first)
+            .any(|first| first.hlc <= self.suspected_upto)
     }
 
     /// Whether more than one record is handed out. A lone one bears the whole cost of its batch, so

@@ -17,7 +17,7 @@ use crate::id::{GroupId, TransactionId};
 use crate::key::{Key, KeyRange};
 use crate::limits::ANSWERS_BYTES_MAX;
 use crate::replica::ReplicaState;
-use crate::store::{StoreError, TableSizes};
+use crate::store::{StoreError, TableSizes, Versions, hurry};
 use crate::time::Hlc;
 
 /// A state behind a lock, and whether a watch waits for it to change.
@@ -163,7 +163,14 @@ impl<S> Shared<S> {
         self.state.read().expect(WHOLE)
     }
 
-    /// The same for a thread that must not wait. Returns `None` if the worker holds the state for
+    /// What `read` finds in the state. If that needs the disk, it waits without the lock, and is
+    /// repeated.
+    #[inline]
+    pub(crate) fn look<T>(&self, mut read: impl FnMut(&S) -> T) -> T {
+        hurry::patiently(|| read(&self.read()))
+    }
+
+    /// The state for a thread that must not wait. Returns `None` if the worker holds the state for
     /// longer than a moment, for example to install a snapshot of a peer. It also returns `None` if
     /// the worker has panicked with the state.
     pub(crate) fn read_at_once(&self) -> Option<RwLockReadGuard<'_, S>> {
@@ -230,10 +237,26 @@ impl<S: ReplicaState> Shared<S> {
         owners.into_iter().map(lease).collect()
     }
 
+    /// Has those of these keys fetched that are in this process, see [`Versions::expect`].
+    pub(crate) fn announce(&self, keys: &[Key]) {
+        let Some(layout) = self.layout() else {
+            return hurry::patiently(|| {
+                self.read_at_once()
+                    .iter()
+                    .for_each(|state| state.executor().versions().expect(keys.iter()))
+            });
+        };
+        for state in layout.map().all().iter().filter_map(|group| self.group(group)) {
+            state.announce(&Vec::from_iter(
+                keys.iter().filter(|key| layout.map().owner(key) == state.id).cloned(),
+            ));
+        }
+    }
+
     /// What the process knows of a transaction.
     pub(crate) fn status(&self, id: TransactionId) -> Result<Status, StoreError> {
         let Some(groups) = self.groups.get() else {
-            return self.read().status(id);
+            return self.look(|state| state.status(id));
         };
         // Nothing is known of a group that is elsewhere.
         let (evaluated, known) = (Hlc::ZERO, Known::NotYet);
@@ -250,7 +273,7 @@ impl<S: ReplicaState> Shared<S> {
     /// skipped if another group's thunk ends the process (I-31).
     pub(crate) fn noted_status(&self, id: TransactionId) -> Result<Status, StoreError> {
         let evaluated = self.published.bound().unwrap_or_default();
-        let known = match self.read().status(id)?.known {
+        let known = match self.look(|state| state.status(id))?.known {
             Known::Settled { effective, .. } if effective.hlc > evaluated => Known::NotYet,
             known => known,
         };

@@ -16,7 +16,8 @@ use crate::key::{Direction, Key, KeyRange};
 use crate::protocol::Refusal;
 use crate::query::{Query, Scan};
 use crate::replica::ReplicaState;
-use crate::store::Portion;
+use crate::store::{Portion, hurry};
+use crate::thunk::unwind::stop;
 use crate::thunk::{Registry, Resolve, View, restore};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Footprint, Transaction, Versioned};
@@ -31,6 +32,7 @@ pub(crate) struct Snapshot<'a, S> {
     is_ahead: bool,
     /// Whether a restore keeps it from being read.
     heeds_fence: Cell<bool>,
+    is_for_function: Cell<bool>,
     /// Why the snapshot can no longer be read.
     failure: Cell<Option<SnapshotError>>,
 }
@@ -74,6 +76,7 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
             look,
             is_ahead: false,
             heeds_fence: Cell::new(false),
+            is_for_function: Cell::new(false),
             failure,
         }
     }
@@ -91,6 +94,7 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
     /// The same for a query function, which ends at the first read that fails.
     pub(crate) fn for_function(&self) {
         self.heeds_fence.set(true);
+        self.is_for_function.set(true);
     }
 
     fn state(&self, owner: &'a Shared<S>) -> Result<RwLockReadGuard<'a, S>, SnapshotError> {
@@ -105,7 +109,7 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
         let (owner, at) = (self.shared.owner(key), self.at);
         match self.ahead(owner, |schedule| schedule.written(key, at)).flatten() {
             Some((timestamp, value)) => Ok(value.map(|value| Versioned { timestamp, value })),
-            None => self.state(owner)?.get(at.hlc, key),
+            None => hurry::patiently(|| self.state(owner)?.get(at.hlc, key)),
         }
     }
 
@@ -116,7 +120,8 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
         direction: Direction,
     ) -> Result<Vec<(Key, Versioned)>, SnapshotError> {
         let read = |owner: &'a Shared<S>, range: &KeyRange| {
-            let stored = |rest: &KeyRange| self.state(owner)?.scan(self.at.hlc, rest, portion, direction);
+            let scan = |rest: &KeyRange, portion| self.state(owner)?.scan(self.at.hlc, rest, portion, direction);
+            let stored = |rest: &KeyRange| hurry::scan_patiently((rest, portion), scan);
             match self.ahead(owner, |schedule| schedule.written_within(range, self.at)) {
                 Some(written) if !written.is_empty() => merged(&written, (range, portion, direction), stored),
                 _ => stored(range),
@@ -153,7 +158,7 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
         let transaction = &request.transaction;
         if Resolve::is(&transaction.thunk) {
             // This thunk looks only at outcomes, which no view shows.
-            let tried = self.shared.read().dry_run(transaction, self.at.hlc)?;
+            let tried = self.shared.look(|state| state.dry_run(transaction, self.at.hlc))?;
             return Ok(Ok(tried.ok()));
         }
         if registry.is_query(&transaction.thunk) {
@@ -169,6 +174,9 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
         }
         read().unwrap_or_else(|error| {
             self.failure.set(Some(error));
+            if self.is_for_function.get() && hurry::has_given_up() {
+                stop();
+            }
             T::default()
         })
     }
@@ -191,6 +199,10 @@ pub(crate) fn read_by_dry_run(transaction: &Transaction, registry: &Registry) ->
 }
 
 impl<S: ReplicaState> View for Snapshot<'_, S> {
+    fn announce(&self, keys: &[Key]) {
+        self.shared.announce(keys);
+    }
+
     fn is_abandoned(&self) -> bool {
         self.failure.get().is_some() && self.heeds_fence.get()
     }

@@ -256,6 +256,10 @@ impl<S: ReplicaState> Run<'_, S> {
 }
 
 impl<S: ReplicaState> View for Run<'_, S> {
+    fn announce(&self, keys: &[Key]) {
+        self.shared.announce(keys);
+    }
+
     fn get(&self, key: &Key) -> Option<Versioned> {
         if self.map.is_shared(key) {
             return self.get(&copy_of(self.trial.near, key));

@@ -116,6 +116,7 @@ impl<S: ReplicaState> Replica<S> {
         let found = Condition {
             damage: versions.loss().cloned().or_else(|| versions.damage()),
             is_lost,
+            is_beyond_patches: versions.is_beyond_patches(),
             flaws: if is_lost { 1 } else { versions.flaws() },
             awaits_rewrite: !is_lost && versions.awaits_rewrite(),
             wanted: healing

@@ -17,7 +17,7 @@ use crate::id::GroupId;
 use crate::key::{Direction, Key, KeyRange};
 use crate::record::Header;
 use crate::replica::ReplicaState;
-use crate::store::{History, Portion, Versions};
+use crate::store::{History, Portion, Versions, hurry};
 use crate::thunk::View;
 use crate::time::Timestamp;
 use crate::transaction::{Footprint, Versioned};
@@ -35,6 +35,7 @@ impl<S: ReplicaState> Helper<S> {
 
     /// Evaluates records as long as the replica runs, and waits while there is nothing to do.
     pub fn run(&self) {
+        let _told = hurry::tell_of_waits(Arc::clone(self.shared.pipeline()) as _);
         while let Some(task) = self.shared.pipeline().take(true) {
             self.evaluate(task);
         }
@@ -68,18 +69,18 @@ pub(crate) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, 
         return;
     }
     if task.unfetched.len() > 1 {
-        shared.read().executor().fetch(task.unfetched.iter());
+        shared.look(|state| state.executor().fetch(task.unfetched.iter()));
     }
     let (mut case, journal) = (task.case.take(), shared.pipeline().journal());
     let (at, transaction) = (task.at, &task.record.transaction);
     let header = &Header::of(transaction);
     // A failure shows only while the state stays locked.
     let has_failed = Cell::new(false);
-    let check = |state: &S| has_failed.update(|was| was || state.executor().versions().failure().is_some());
+    let is_failed = |state: &S| state.executor().versions().failure().is_some();
     let unevaluated = || {
-        let state = shared.read();
-        let found = state.executor().compute_without_thunk(at, header);
-        check(&state);
+        let (found, is_wrong) =
+            shared.look(|state| (state.executor().compute_without_thunk(at, header), is_failed(state)));
+        has_failed.set(is_wrong);
         found
     };
     let is_own = task.registry.foreign(transaction).is_none();
@@ -118,10 +119,10 @@ pub(crate) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, 
     };
     let result = match &mut case {
         Some(case) => {
-            let state = shared.read();
-            case.look_up(transaction, state.executor());
-            check(&state);
-            drop(state);
+            shared.look(|state| {
+                case.look_up(transaction, state.executor());
+                has_failed.set(is_failed(state));
+            });
             // A case shows only what the schedule has waited for.
             case.attempt(transaction, &own.snapshot, run)
         }
@@ -139,31 +140,45 @@ struct Speculative<'a, S> {
 }
 
 impl<S: ReplicaState> Speculative<'_, S> {
-    fn read<T: Default>(&self, read: impl FnOnce(&S::Versions, Timestamp) -> (T, Read)) -> T {
-        self.speculation.read(|snapshot| {
-            let state = self.shared.read();
-            let (executor, versions) = (state.executor(), state.executor().versions());
-            let at = *snapshot.get_or_insert_with(|| executor.applied());
-            let found = (at.hlc >= versions.oldest()).then(|| read(versions, at));
-            found.filter(|_| versions.failure().is_none())
-        })
+    /// One attempt at a read of the snapshot, which the first one chooses.
+    fn read<T>(
+        &self,
+        snapshot: &Cell<Option<Timestamp>>,
+        read: impl FnOnce(&S::Versions, Timestamp) -> T,
+    ) -> Option<T> {
+        let state = self.shared.read();
+        let (executor, versions) = (state.executor(), state.executor().versions());
+        let at = snapshot.get().unwrap_or_else(|| executor.applied());
+        snapshot.set(Some(at));
+        let found = (at.hlc >= versions.oldest()).then(|| read(versions, at));
+        found.filter(|_| versions.failure().is_none())
     }
 }
 
 impl<S: ReplicaState> View for Speculative<'_, S> {
+    fn announce(&self, keys: &[Key]) {
+        self.shared.announce(keys);
+    }
+
     fn get(&self, key: &Key) -> Option<Versioned> {
-        self.read(|versions, at| {
-            let found = versions.get(key, at);
+        self.speculation.read(|snapshot| {
+            let snapshot = Cell::from_mut(snapshot);
+            let found = hurry::patiently(|| self.read(snapshot, |versions, at| versions.get(key, at)))?;
             let read = Read::of_key(key, found.as_ref());
-            (found, read)
+            Some((found, read))
         })
     }
 
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
-        self.read(|versions, at| {
-            let found = versions.portion(range, at, portion, direction);
+        self.speculation.read(|snapshot| {
+            let snapshot = Cell::from_mut(snapshot);
+            let scan = |rest: &KeyRange, portion| {
+                self.read(snapshot, |all, at| all.portion(rest, at, portion, direction))
+                    .ok_or(())
+            };
+            let found = hurry::scan_patiently((range, portion), scan).ok()?;
             let read = Read::of_range((range.clone(), portion, direction), &found);
-            (found, read)
+            Some((found, read))
         })
     }
 

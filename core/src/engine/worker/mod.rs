@@ -13,6 +13,7 @@ mod healing;
 mod held;
 pub(super) mod helper;
 mod moves;
+pub(super) mod prefetch;
 mod pressure;
 mod replica;
 
@@ -32,7 +33,7 @@ use crate::groups::GroupSet;
 use crate::id::{GroupId, NodeId};
 use crate::protocol::SyncMark;
 use crate::replica::{Notes, ReplicaState};
-use crate::store::{StoreError, Versions};
+use crate::store::{StoreError, Versions, hurry};
 use crate::thunk::{Agenda, Level};
 use crate::time::{Hlc, Timestamp};
 use helper::Helper;
@@ -218,7 +219,10 @@ impl<S: ReplicaState> Worker<S> {
         done: &mut Vec<Done<C>>,
     ) -> Result<(), StoreError> {
         let (root, is_snapshot) = (self.shared(), matches!(task, Task::Restore(_)));
-        self.is_ailing |= matches!(task, Task::AddChunk(_)) && root.pipeline().damage.alarm().is_some();
+        if let Task::AddChunk(_) = task {
+            self.is_ailing |= root.pipeline().damage.alarm().is_some();
+            self.replicas[&group].heed_level(&self.findings);
+        }
         // The root group's versions rest only on the entries of the batches that it has applied.
         if group != GroupId::ROOT {
             self.flushes.behind = self.flushes.behind.max(behind);
@@ -239,6 +243,7 @@ impl<S: ReplicaState> Worker<S> {
     /// Evaluates until every replica waits for another process or for credit.
     fn evaluate(&mut self) -> Result<(), StoreError> {
         let pipeline = self.shared.pipeline();
+        let _told = hurry::tell_of_waits(Arc::clone(pipeline) as _);
         while let Some(next) = pipeline.next() {
             match next {
                 Next::Lane(group) => {
@@ -260,7 +265,9 @@ impl<S: ReplicaState> Worker<S> {
 
     /// Writes the notes, and then tells the engine what has come of the step.
     fn report<C>(&mut self, done: &mut Vec<Done<C>>) -> Result<(), StoreError> {
-        self.replicas.values_mut().try_for_each(|one| one.pause(&self.shared))?;
+        self.replicas
+            .values_mut()
+            .try_for_each(|one| one.pause(&self.shared, done))?;
         let (output, mut news) = (self.shared.pipeline().report(self.evaluated()), Vec::new());
         self.publish(false);
         let has_applied = self.publish_builds();

@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use super::held::{self, Held};
 use super::helper;
+use crate::engine::state::findings::Findings;
 use crate::engine::state::pages::part_of;
 use crate::engine::state::pieces::Pieces;
 use crate::engine::state::published::Publisher;
 use crate::engine::state::shared::Shared;
 
 use super::credit::Credit;
-use crate::engine::messages::{Dump, Prices, Task};
+use crate::engine::messages::{Done, Dump, Prices, Question, Task};
 use crate::executor::{BatchRun, Computed, Journal, Pager, Partners, Turn, lacking};
 use crate::groups::{Given, GroupBug, Route};
 use crate::handoff::{Batch, Evaluated};
@@ -28,7 +29,7 @@ use crate::record::Header;
 use crate::record::marks::copy_of;
 use crate::replica::{Recent, ReplicaState};
 use crate::store::versions::mending::Mending;
-use crate::store::{History, StoreError, Versions};
+use crate::store::{History, StoreError, Versions, hurry};
 use crate::thunk::build::Build;
 use crate::thunk::job::Outlook;
 use crate::thunk::{Restoring, View};
@@ -133,6 +134,13 @@ impl<S: ReplicaState> Replica<S> {
 
     pub(super) fn flushed(&self) -> Hlc {
         self.shared.read().executor().versions().flushed()
+    }
+
+    /// Lets the versions use the files that the cluster's level allows.
+    pub(super) fn heed_level(&self, findings: &Findings) {
+        if let Some(state) = self.shared.read().on_disk().filter(|_| findings.may_divide_runs()) {
+            state.versions().allow_dividing();
+        }
     }
 
     fn add(&mut self, batch: Arc<Batch>, void: &[Timestamp], behind: SyncMark) {
@@ -309,7 +317,18 @@ impl<S: ReplicaState> Replica<S> {
         };
         if let Some(computed) = next {
             let mut state = shared.write();
-            if state.on_disk_mut().is_none_or(|state| state.can_apply(&computed)) {
+            let can_apply = |state: &mut S| state.on_disk_mut().is_none_or(|state| state.can_apply(&computed));
+            let known = hurry::from_memory(|| can_apply(&mut state));
+            if known.is_none() {
+                // Readers go on while the worker waits for what it is about to change.
+                drop(state);
+                shared
+                    .read()
+                    .on_disk()
+                    .inspect(|state| state.executor().rehearse(&computed));
+                state = shared.write();
+            }
+            if known.unwrap_or_else(|| can_apply(&mut state)) {
                 credit.apply(&mut *state, run, computed);
                 return true;
             }
@@ -370,7 +389,7 @@ impl<S: ReplicaState> Replica<S> {
 
     /// Ends a step: answers the reads that no record can change any more, and raises the bound to
     /// just below the first record that is left, so that the state can be flushed.
-    pub(super) fn pause(&mut self, root: &Shared<S>) -> Result<(), StoreError> {
+    pub(super) fn pause<C>(&mut self, root: &Shared<S>, done: &mut Vec<Done<C>>) -> Result<(), StoreError> {
         let (group, state) = (self.shared.id, self.shared.read());
         let (applied, evaluated) = (state.executor().applied().hlc, state.evaluated());
         drop(state);
@@ -378,8 +397,17 @@ impl<S: ReplicaState> Replica<S> {
         let is_settled = |id: &ReadId, (query, _): &mut _| root.pipeline().is_settled(group, query, id.at);
         for (id, (query, live_at)) in self.reads.extract_if(.., is_settled) {
             let at = if is_planted { id.at.max(evaluated) } else { id.at };
-            let part = part_of(root, (group, at), &query, Pager::of_groups(&query, live_at));
-            self.news.extend(part.map(|part| News::Found(id, part)));
+            let read = || part_of(root, (group, at), &query, Pager::of_groups(&query, live_at));
+            // Results that are not applied may be gone by the time that another thread reads.
+            match root.pipeline().unless_cold(at <= evaluated, read) {
+                Some(part) => self.news.extend(part.map(|part| News::Found(id, part))),
+                None => done.push(Done::Cold(Question::Part {
+                    group,
+                    id,
+                    query,
+                    live_at,
+                })),
+            }
         }
         if let Some((batch, _)) = self
             .backlog

@@ -261,6 +261,10 @@ impl<'a> Claimed<'a> {
 }
 
 impl View for Claimed<'_> {
+    fn announce(&self, keys: &[Key]) {
+        self.whole.announce(keys);
+    }
+
     fn get(&self, key: &Key) -> Option<Versioned> {
         let Whole { own, footprint, .. } = &self.whole;
         match own.map.owner(key) {

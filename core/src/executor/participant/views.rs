@@ -123,6 +123,10 @@ impl Whole<'_> {
 }
 
 impl View for Whole<'_> {
+    fn announce(&self, keys: &[Key]) {
+        self.own.state.announce(keys);
+    }
+
     fn is_abandoned(&self) -> bool {
         self.own.state.is_abandoned()
     }

@@ -10,7 +10,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard, Weak};
 
-use super::platform::{create_private, free_bytes, is_exposed, make_private, read_at, sync_folder, write_at};
+use super::platform::{
+    create_private, free_bytes, is_exposed, is_in_memory, make_private, read_at, read_cached, sync_folder, write_at,
+};
 use super::{Disk, File, LOCK, check_name};
 use crate::names::tracing;
 use crate::store::StoreError;
@@ -19,6 +21,7 @@ use crate::store::StoreError;
 #[derive(Clone, Debug)]
 pub struct FolderDisk {
     path: PathBuf,
+    is_in_memory: bool,
     /// The locked file. The lock ends with its last handle, or with the process.
     lock: Arc<fs::File>,
     /// The handles that were given out.
@@ -70,6 +73,7 @@ impl FolderDisk {
         // without it.
         let _ = write_at(&lock, &std::process::id().to_le_bytes(), 0);
         Ok(Self {
+            is_in_memory: is_in_memory(&path),
             path,
             lock: Arc::new(lock),
             handles: Arc::default(),
@@ -176,6 +180,7 @@ impl Disk for FolderDisk {
         let file = Some(options().create(true).open(&path)?);
         let handle = Arc::new(FolderFile {
             path,
+            is_in_memory: self.is_in_memory,
             descriptor: RwLock::new(Descriptor { file, is_pinned: false }),
             _lock: Arc::clone(&self.lock),
         });
@@ -221,6 +226,7 @@ impl Disk for FolderDisk {
 #[derive(Debug)]
 struct FolderFile {
     path: PathBuf,
+    is_in_memory: bool,
     descriptor: RwLock<Descriptor>,
     /// No other process opens the folder while this file is open.
     _lock: Arc<fs::File>,
@@ -271,6 +277,14 @@ impl File for FolderFile {
 
     fn read(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         self.with(|file| read_at(file, buffer, offset))
+    }
+
+    fn read_at_once(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        self.with(|file| match self.is_in_memory {
+            true => read_at(file, buffer, offset),
+            false if read_cached(file, buffer, offset) => Ok(()),
+            false => Err(io::ErrorKind::WouldBlock.into()),
+        })
     }
 
     #[cfg(target_os = "linux")]

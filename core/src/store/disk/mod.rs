@@ -21,6 +21,9 @@ use std::fmt::Debug;
 use std::io;
 use std::sync::Arc;
 
+/// What a medium answers for a bad sector.
+pub(super) const EIO: i32 = 5;
+
 /// The file that locks a folder. No file of a store has this name.
 const LOCK: &str = "lock";
 
@@ -78,6 +81,16 @@ pub trait File: Send + Sync + Debug {
     ///
     /// [`io::ErrorKind::UnexpectedEof`]: the file ends before.
     fn read(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
+
+    /// The same, but only from a cache in front of the medium. A medium that is as fast as memory
+    /// simply reads.
+    ///
+    /// # Errors
+    ///
+    /// [`io::ErrorKind::WouldBlock`]: the read might have to wait.
+    fn read_at_once(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        self.read(offset, buffer)
+    }
 
     /// Announces that so many bytes from `offset` on will soon be read. It waits for nothing, and
     /// has no visible effect.

@@ -1,6 +1,39 @@
 //! What differs among operating systems for a [`FolderDisk`](super::FolderDisk).
 
+pub(super) use cached::{is_in_memory, read_cached};
 pub(super) use imp::{create_private, free_bytes, is_exposed, make_private, read_at, sync_folder, write_at};
+
+#[cfg(target_os = "linux")]
+mod cached {
+    use std::path::Path;
+    use std::{fs, io};
+
+    use rustix::io::{ReadWriteFlags, preadv2};
+
+    /// Returns whether the page cache had all the bytes. The read that follows otherwise reports
+    /// any error.
+    pub(in super::super) fn read_cached(file: &fs::File, buffer: &mut [u8], offset: u64) -> bool {
+        preadv2(file, &mut [io::IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT) == Ok(buffer.len())
+    }
+
+    /// Whether the directory is on tmpfs, which refuses such reads although it never waits.
+    pub(in super::super) fn is_in_memory(path: &Path) -> bool {
+        const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
+        rustix::fs::statfs(path).is_ok_and(|found| found.f_type == TMPFS_MAGIC)
+    }
+}
+
+/// Other systems do not tell what they have cached, so every read may have to wait.
+#[cfg(not(target_os = "linux"))]
+mod cached {
+    pub(in super::super) fn read_cached(_: &std::fs::File, _: &mut [u8], _: u64) -> bool {
+        false
+    }
+
+    pub(in super::super) fn is_in_memory(_: &std::path::Path) -> bool {
+        false
+    }
+}
 
 #[cfg(unix)]
 mod imp {

@@ -284,11 +284,29 @@ impl File for SimulatedFile {
         self.handle.live()?.read(self.id, offset, buffer)
     }
 
+    fn read_at_once(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        self.handle.live()?.read_at_once(self.id, offset, buffer)
+    }
+
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.handle.live()?.write(self.id, offset, bytes)
     }
 
     fn sync(&self) -> io::Result<()> {
         self.handle.live()?.sync(self.id)
+    }
+}
+
+#[cfg(any(test, feature = "planted"))]
+impl SimulatedDisk {
+    /// From now on most reads would have to wait.
+    pub(crate) fn make_cold(&self) {
+        self.handle.medium().is_cold = true;
+    }
+
+    /// Sets whether the next read meets a bad sector. Returns whether that was still to come.
+    #[cfg(feature = "planted")]
+    pub(crate) fn spoil_next_read(&self, is_spoilt: bool) -> bool {
+        std::mem::replace(&mut self.handle.medium().is_next_read_spoilt, is_spoilt)
     }
 }

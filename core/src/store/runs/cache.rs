@@ -1,4 +1,4 @@
-//! Blocks that were read, kept in memory for the next read.
+//! Blocks and sections that were read, kept in memory for the next read.
 
 use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -8,7 +8,9 @@ use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{OptionsBuilder, Weighter};
 
 use super::block::{BLOCK_BYTES, Block};
+use super::section::Section;
 use super::spares::Spares;
+use crate::store::StoreError;
 
 /// How many parts have their own lock. The number is fixed, so that the content of the cache does
 /// not depend on the machine.
@@ -18,13 +20,16 @@ const SHARDS: usize = 16;
 /// largest flush has about eight times as many keys.
 const READS_COUNTED: u64 = 1 << 17;
 
-/// The number of a run, and the number of a block in it.
+/// The number of a file, and the number of a block or a section in it.
 type Place = (u64, usize);
 
 /// The blocks of the runs of one store.
 #[derive(Debug)]
 pub(in crate::store) struct BlockCache {
     blocks: Cache<Place, Block, ByBytes, BuildHasherDefault<PlaceHasher>>,
+    /// They have a share of their own, because each spares a read for many blocks.
+    sections: Cache<Place, Arc<Section>, ByBytes, BuildHasherDefault<PlaceHasher>>,
+    has_had_flaws: AtomicBool,
     spares: Mutex<Spares>,
     bytes: AtomicU64,
     /// How many reads have asked for a block since the last flush began.
@@ -69,22 +74,37 @@ impl Weighter<Place, Block> for ByBytes {
     }
 }
 
+impl Weighter<Place, Arc<Section>> for ByBytes {
+    fn weight(&self, _: &Place, section: &Arc<Section>) -> u64 {
+        section.memory_bytes()
+    }
+}
+
+fn cache_of<T: Clone>(bytes: usize) -> Cache<Place, T, ByBytes, BuildHasherDefault<PlaceHasher>>
+where
+    ByBytes: Weighter<Place, T>,
+{
+    let options = OptionsBuilder::new()
+        .estimated_items_capacity(bytes / BLOCK_BYTES)
+        .weight_capacity(bytes as u64)
+        .shards(SHARDS)
+        .build()
+        .expect("both capacities are given");
+    Cache::with_options(
+        options,
+        ByBytes,
+        BuildHasherDefault::default(),
+        DefaultLifecycle::default(),
+    )
+}
+
 impl BlockCache {
-    /// A cache for about `bytes` bytes of blocks.
+    /// A cache for about `bytes` bytes.
     pub(in crate::store) fn new(bytes: usize) -> Self {
-        let options = OptionsBuilder::new()
-            .estimated_items_capacity(bytes / BLOCK_BYTES)
-            .weight_capacity(bytes as u64)
-            .shards(SHARDS)
-            .build()
-            .expect("both capacities are given");
         Self {
-            blocks: Cache::with_options(
-                options,
-                ByBytes,
-                BuildHasherDefault::default(),
-                DefaultLifecycle::default(),
-            ),
+            blocks: cache_of(bytes),
+            sections: cache_of(bytes / 2),
+            has_had_flaws: AtomicBool::new(false),
             spares: Mutex::default(),
             bytes: AtomicU64::new(bytes as u64),
             alarm: OnceLock::new(),
@@ -92,12 +112,54 @@ impl BlockCache {
         }
     }
 
-    /// Leaves so many of its bytes to the indexes of the runs, which are always in memory. It keeps
-    /// an eighth in any case.
-    pub(in crate::store) fn share_with(&self, index_bytes: u64) {
-        let bytes = self.bytes.load(Ordering::Relaxed);
-        self.blocks
-            .set_capacity(bytes.saturating_sub(index_bytes).max(bytes / 8));
+    /// Leaves `resident` bytes to what is always in memory, but keeps an eighth in any case. The
+    /// sections, which have `paged` bytes in all, get up to half of the rest.
+    pub(in crate::store) fn share_with(&self, (resident, paged): (u64, u64)) {
+        let left = self.bytes().saturating_sub(resident).max(self.bytes() / 8);
+        self.sections.set_capacity(left / 2);
+        self.blocks.set_capacity(left - paged.min(left / 2));
+    }
+
+    pub(in crate::store) fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Says that a file has noted damage.
+    pub(super) fn raise_alarm(&self) {
+        self.has_had_flaws.store(true, Ordering::Release);
+        self.alarm.get().inspect(|alarm| alarm.store(true, Ordering::Release));
+    }
+
+    pub(super) fn has_had_flaws(&self) -> bool {
+        self.has_had_flaws.load(Ordering::Acquire)
+    }
+
+    /// Forgets all that it has. For simulators.
+    #[cfg(feature = "planted")]
+    pub(in crate::store) fn clear(&self) {
+        self.blocks.clear();
+        self.sections.clear();
+    }
+
+    /// Returns a section, which `read` supplies if it is not here.
+    pub(super) fn section(
+        &self,
+        place: Place,
+        read: impl FnOnce() -> Result<Arc<Section>, StoreError>,
+    ) -> Result<Arc<Section>, StoreError> {
+        match self.sections.get(&place) {
+            Some(section) => Ok(section),
+            None => read().inspect(|section| self.sections.insert(place, Arc::clone(section))),
+        }
+    }
+
+    /// Returns a section, which does not count as read.
+    pub(super) fn peek_section(&self, place: Place) -> Option<Arc<Section>> {
+        self.sections.peek(&place)
+    }
+
+    pub(super) fn remove_section(&self, place: Place) {
+        self.sections.remove(&place);
     }
 
     /// Sets its bytes, from the next flush on.

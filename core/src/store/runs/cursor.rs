@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::vec;
 
 use super::block::{Block, RowSpan};
-use super::name::{FRONT, compare, row_name};
+use super::file::RunFile;
+use super::name::{FRONT, compare, cut, row_name};
 use super::row::Row;
 use super::run::Run;
+use super::section::Section;
 use crate::key::KeyRange;
 use crate::store::StoreError;
 use crate::time::Hlc;
@@ -17,9 +19,6 @@ const STREAM_BYTES: u64 = 256 << 10;
 
 /// Two names. The rows between them are read.
 pub(in crate::store) type Bounds = (Bound<Vec<u8>>, Bound<Vec<u8>>);
-
-/// All names.
-pub(in crate::store) const ALL: Bounds = (Bound::Unbounded, Bound::Unbounded);
 
 /// The names of all rows of these keys.
 pub(in crate::store) fn bounds_of(range: &KeyRange) -> Bounds {
@@ -61,7 +60,7 @@ impl Rows {
     pub(in crate::store) fn new(runs: &[Arc<Run>], bounds: &Bounds, reading: Reading) -> Result<Self, StoreError> {
         let (cursors, order) = (Vec::with_capacity(runs.len()), Vec::with_capacity(runs.len()));
         let mut rows = Self { cursors, order };
-        for run in runs.iter().filter(|run| reading.wants(run.entry().newest.as_ref())) {
+        for run in runs.iter().filter(|run| reading.wants(Some(&run.totals.newest))) {
             rows.order.push(rows.cursors.len());
             rows.cursors.push(Cursor::new(Arc::clone(run), bounds.clone(), reading));
             rows.advance()?;
@@ -89,6 +88,12 @@ impl Rows {
         Ok(())
     }
 
+    /// The next key of the file with this number, if a cursor stands in it.
+    pub(in crate::store) fn next_key_in(&self, file: u64) -> Option<&[u8]> {
+        let mut cursors = self.order.iter().map(|cursor| &self.cursors[*cursor]);
+        Some(cursors.find(|cursor| cursor.file().entry().number == file)?.row().key())
+    }
+
     /// Moves the last cursor to its place. If the runs hardly overlap, it mostly stays.
     fn settle(&mut self) {
         let mut place = self.order.len() - 1;
@@ -107,7 +112,11 @@ struct Cursor {
     run: Arc<Run>,
     bounds: Bounds,
     reading: Reading,
-    /// Blocks that are not read yet.
+    /// The part of the run that is being read, and the first of its sections that is not begun.
+    part: usize,
+    next_section: usize,
+    section: Option<Arc<Section>>,
+    /// The blocks of that section that are not read yet.
     blocks: Range<usize>,
     /// Blocks that were read ahead.
     ahead: vec::IntoIter<Block>,
@@ -121,11 +130,15 @@ struct Cursor {
 impl Cursor {
     fn new(run: Arc<Run>, bounds: Bounds, reading: Reading) -> Self {
         Self {
-            blocks: blocks_of(&run, &bounds),
+            part: run
+                .parts()
+                .partition_point(|part| part.last().as_bytes() < key_of(&bounds.0)),
+            next_section: 0,
+            section: None,
+            blocks: 0..0,
             run,
             bounds,
             reading,
-
             ahead: Vec::new().into_iter(),
             block: Block::default(),
             span: RowSpan::default(),
@@ -169,43 +182,81 @@ impl Cursor {
         Ok(true)
     }
 
+    fn file(&self) -> &RunFile {
+        &self.run.parts()[self.part].file
+    }
+
     fn next_block(&mut self) -> Result<Option<Block>, StoreError> {
-        if self.reading == Reading::Salvaged {
-            let mut read = self.blocks.by_ref().map(|number| self.run.read(number..number + 1));
-            return Ok(read
-                .find(|read| !read.as_ref().is_err_and(StoreError::is_damage))
-                .transpose()?
-                .and_then(|mut one| one.pop()));
-        }
-        if self.ahead.len() == 0 {
-            self.read_ahead()?;
+        while self.ahead.len() == 0 && self.part < self.run.parts().len() {
+            let read = match self.section.clone().filter(|_| !self.blocks.is_empty()) {
+                Some(section) => self.read_ahead(&section),
+                None => self.enter_section(),
+            };
+            match read {
+                Err(error) if error.is_damage() && self.reading == Reading::Salvaged => {}
+                read => read?,
+            }
         }
         Ok(self.ahead.next())
     }
 
+    /// Moves on by one section, or to the next part.
+    fn enter_section(&mut self) -> Result<(), StoreError> {
+        let part = &self.run.parts()[self.part];
+        if key_of(&self.bounds.0) < part.first.as_bytes() {
+            self.bounds.0 = Bound::Included(row_name(part.first.as_bytes(), FRONT));
+        }
+        let (file, start) = (&part.file, key_of(&self.bounds.0));
+        let number = self.next_section.max(file.section_for(start));
+        self.next_section = number + 1;
+        if is_behind(
+            &row_name(file.separator(number).unwrap_or(start), FRONT),
+            &self.bounds.1,
+        ) {
+            self.part = self.run.parts().len();
+        } else if number == file.sections() || !self.reading.wants(file.entry().newest.as_ref()) {
+            (self.part, self.next_section) = (self.part + 1, 0);
+        } else if self
+            .reading
+            .wants(file.directory().map(|all| &all.sections[number].newest))
+        {
+            self.blocks = blocks_of(self.section.insert(file.section_once(number)?), &self.bounds);
+        }
+        Ok(())
+    }
+
     /// Reads the next wanted blocks that follow each other.
-    fn read_ahead(&mut self) -> Result<(), StoreError> {
-        let is_wanted = |block: &usize| self.reading.wants(self.run.index().newest.get(*block));
+    fn read_ahead(&mut self, section: &Arc<Section>) -> Result<(), StoreError> {
+        let is_wanted = |block: &usize| self.reading.wants(section.index.newest.get(*block));
         let first = self.blocks.clone().find(is_wanted);
         self.blocks.start = first.unwrap_or(self.blocks.end);
         if !self.blocks.is_empty() {
-            let near = self.run.blocks_within(&self.blocks, STREAM_BYTES);
-            let end = near.start + near.clone().take_while(is_wanted).count();
-            self.ahead = self.run.read(near.start..end)?.into_iter();
-            self.blocks.start = end;
+            let bytes = if self.reading == Reading::Salvaged {
+                0
+            } else {
+                STREAM_BYTES
+            };
+            let near = section.blocks_within(&self.blocks, bytes);
+            self.blocks.start += near.clone().take_while(is_wanted).count();
+            self.ahead = self.file().read(section, near.start..self.blocks.start)?.into_iter();
         }
         Ok(())
     }
 }
 
-fn blocks_of(run: &Run, bounds: &Bounds) -> Range<usize> {
+/// The lowest key that a range with this start can have.
+fn key_of(start: &Bound<Vec<u8>>) -> &[u8] {
+    match start {
+        Bound::Unbounded => &[],
+        Bound::Included(name) | Bound::Excluded(name) => cut(name).0,
+    }
+}
+
+fn blocks_of(Section { index, .. }: &Section, bounds: &Bounds) -> Range<usize> {
     // The first wanted row may lie in the block before the first one that begins behind it.
-    let first = run
-        .index()
-        .count_while(|name| is_before(name, &bounds.0))
-        .saturating_sub(1);
-    let end = run.index().count_while(|name| !is_behind(name, &bounds.1));
-    first..if is_before(&run.index().last, &bounds.0) {
+    let first = index.count_while(|name| is_before(name, &bounds.0)).saturating_sub(1);
+    let end = index.count_while(|name| !is_behind(name, &bounds.1));
+    first..if is_before(&index.last, &bounds.0) {
         first
     } else {
         end.max(first)
@@ -215,7 +266,8 @@ fn blocks_of(run: &Run, bounds: &Bounds) -> Range<usize> {
 /// Whether a block is known to be damaged that may have rows of these keys.
 pub(in crate::store) fn has_holes(runs: &[Arc<Run>], range: &KeyRange) -> bool {
     runs.iter()
-        .any(|run| run.has_hole_in(blocks_of(run, &bounds_of(range))))
+        .flat_map(|run| run.flawed())
+        .any(|part| part.file.has_hole_in(range))
 }
 
 /// Whether a name lies before a range that starts here.

@@ -3,20 +3,25 @@
 //! Rows of cached blocks are [touched](crate::store::touch). Other blocks are announced to the
 //! medium, which can read all of them at once. Nothing but time depends on either.
 
+use std::borrow::Cow;
 use std::hint::select_unpredictable;
 use std::sync::Arc;
 
 use super::block::Block;
+use super::file::{FileIndex, RunFile};
 use super::filter::hash_of;
 use super::name::compare_keys;
 use super::run::Run;
+use super::section::Section;
 use super::tree::Descent;
+use crate::store::StoreError;
 use crate::store::touch::touch;
 
 /// The search for the block of a key.
 struct InRun<'a> {
     key: &'a [u8],
-    run: &'a Run,
+    file: &'a RunFile,
+    section: Cow<'a, Arc<Section>>,
     descent: Descent,
 }
 
@@ -30,33 +35,65 @@ struct InBlock<'a> {
 
 /// Fetches the newest rows of `keys` in `runs`, which are ordered with the newest first.
 pub(in crate::store) fn fetch<'a>(runs: &'a [Arc<Run>], keys: impl Iterator<Item = &'a [u8]>) {
-    find_rows(find_blocks(find_runs(runs, keys)));
+    // The read of the row reports what is wrong.
+    if let Ok(searches) = find_runs(runs, keys) {
+        find_rows(find_blocks(searches));
+    }
 }
 
-fn find_runs<'a>(runs: &'a [Arc<Run>], keys: impl Iterator<Item = &'a [u8]>) -> Vec<InRun<'a>> {
+/// This waits for the sections that are not in memory, but for all of a run at once.
+fn find_runs<'a>(runs: &'a [Arc<Run>], keys: impl Iterator<Item = &'a [u8]>) -> Result<Vec<InRun<'a>>, StoreError> {
     let mut keys: Vec<_> = keys.map(|key| (key, hash_of(key))).collect();
     let mut searches = Vec::with_capacity(keys.len());
     for run in runs {
-        touch(keys.iter().map(|(_, hash)| run.filter().touch(*hash)));
-        let descent = run.tree().root();
-        let here = keys.extract_if(.., |(key, hash)| run.may_have(key, *hash));
-        searches.extend(here.map(|(key, _)| InRun { key, run, descent }));
+        if let [part] = run.parts()
+            && let FileIndex::Plain(section) = &part.file.index
+        {
+            touch(keys.iter().map(|(_, hash)| section.filter.touch(*hash)));
+        } else {
+            let parts = keys.iter().map(|(key, _)| (run.part_for(key), key));
+            parts
+                .filter(|(part, key)| part.spans(key))
+                .for_each(|(part, key)| part.file.announce_section(key));
+        }
+        for index in (0..keys.len()).rev() {
+            let ((key, hash), part) = (keys[index], run.part_for(keys[index].0));
+            if let Some(section) = part.section_with(key, hash)? {
+                let (file, descent) = (&*part.file, section.tree.root());
+                searches.push(InRun {
+                    key,
+                    file,
+                    section,
+                    descent,
+                });
+                keys.swap_remove(index);
+            }
+        }
     }
-    searches
+    Ok(searches)
 }
 
 fn find_blocks(mut searches: Vec<InRun<'_>>) -> Vec<InBlock<'_>> {
     let mut has_moved = true;
     while std::mem::take(&mut has_moved) {
-        touch(searches.iter().map(|search| search.run.tree().touch(search.descent)));
-        for InRun { key, run, descent } in &mut searches {
-            let is_begun = |block| compare_keys(run.index().key(block), key).is_le();
-            has_moved |= run.tree().descend(descent, key, is_begun);
+        touch(searches.iter().map(|search| search.section.tree.touch(search.descent)));
+        for InRun {
+            key, section, descent, ..
+        } in &mut searches
+        {
+            let is_begun = |block| compare_keys(section.index.key(block), key).is_le();
+            has_moved |= section.tree.descend(descent, key, is_begun);
         }
     }
     let mut cached = Vec::with_capacity(searches.len());
-    for InRun { key, run, descent } in searches {
-        if let Some(block) = run.cached_or_announced(descent.place) {
+    for InRun {
+        key,
+        file,
+        section,
+        descent,
+    } in searches
+    {
+        if let Some(block) = file.cached_or_announced(&section, descent.place) {
             let (first, rows) = (0, block.rows());
             cached.push(InBlock {
                 key,

@@ -1,9 +1,13 @@
-//! A run that can be read.
+//! One file of a sorted run.
+//!
+//! A *plain* file has one [section](Section), which stays in memory. A *paged* file has many, which
+//! go through the cache like blocks. No peer could supply a lost index, so it stores each twice.
 
 mod flaws;
 
 pub(in crate::store) use flaws::Hole;
 
+use std::borrow::Cow;
 use std::fmt;
 use std::io;
 use std::ops::Range;
@@ -14,32 +18,26 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::block::Block;
 use super::cache::BlockCache;
-use super::filter::{Filter, hash_of};
-use super::name::{TIMESTAMP_BYTES, compare, compare_keys, count_while, cut, is_upto};
-use super::row::Row;
-use super::tree::BlockTree;
+use super::directory::Directory;
+use super::name::{cut, is_upto};
+use super::section::Section;
 use crate::codec;
 use crate::encoding::{Decode, Encode};
-use crate::key::{Key, KeyRange, TRANSIENT_PREFIX};
+use crate::key::{Direction, Key, TRANSIENT_PREFIX};
 use crate::store::StoreError;
-use crate::store::disk::{Disk, File};
+use crate::store::disk::{Disk, EIO, File};
 use crate::store::hurry;
 use crate::store::sizes::TableSizes;
-use crate::table::name_in;
 use crate::time::{Hlc, Timestamp};
 
-/// How many bytes of a removed run are given back at once. Some media answer no other write while
-/// they free space: a few hundred MiB took them a quarter of a second.
-const FREED_AT_ONCE: u64 = 16 << 20;
-
-/// What the owner of a run notes about it.
+/// What the owner of a file notes about it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-pub(in crate::store) struct RunEntry {
-    /// The number of the run. No other run of the same owner has it.
+pub(in crate::store) struct FileEntry {
+    /// The number of the file. No other file of the same owner has it.
     pub(in crate::store) number: u64,
-    /// Bytes of the blocks.
+    /// Bytes of the sections.
     pub(in crate::store) data_bytes: u64,
-    /// Bytes of the index behind them, and their checksum.
+    /// Bytes of the index behind them, and its checksum or that of its directory.
     pub(in crate::store) index_bytes: u64,
     pub(in crate::store) index_sum: u64,
     pub(in crate::store) rows: u64,
@@ -51,7 +49,7 @@ pub(in crate::store) struct RunEntry {
     pub(in crate::store) newest: Option<Hlc>,
 }
 
-impl RunEntry {
+impl FileEntry {
     pub(in crate::store) fn new(number: u64) -> Self {
         Self {
             number,
@@ -66,145 +64,72 @@ impl RunEntry {
     }
 }
 
-/// The part of a run behind its blocks.
-#[derive(Debug, Default, Encode, Decode)]
-pub(super) struct Index {
-    /// The names of the first rows of all blocks, one behind the other, and where each of them
-    /// ends.
-    pub(super) names: Vec<u8>,
-    pub(super) name_ends: Vec<u64>,
-    /// Bytes of each block.
-    pub(super) lengths: Vec<u32>,
-    /// The checksum of each block.
-    pub(super) sums: Vec<u64>,
-    /// The name of the last row.
-    pub(super) last: Vec<u8>,
-    /// The bytes of the filter.
-    pub(super) filter: Vec<u8>,
-    /// The time of the newest row of each block. Runs of format 2 do not have this list.
-    pub(super) newest: Vec<Hlc>,
-}
-
-impl Index {
-    pub(super) fn name(&self, block: usize) -> &[u8] {
-        let start = block.checked_sub(1).map_or(0, |before| self.name_ends[before]);
-        &self.names[start as usize..self.name_ends[block] as usize]
-    }
-
-    /// The first key of a block.
-    pub(super) fn key(&self, block: usize) -> &[u8] {
-        cut(self.name(block)).0
-    }
-
-    /// How many blocks from the first one on have first names that satisfy `is_before`. No block
-    /// behind them may satisfy it.
-    pub(super) fn count_while(&self, is_before: impl Fn(&[u8]) -> bool) -> usize {
-        count_while(self.lengths.len(), |block| is_before(self.name(block)))
-    }
-
-    fn table_sizes(&self) -> TableSizes {
-        let (mut sizes, mut begin) = (TableSizes::default(), 0);
-        while begin < self.lengths.len() {
-            let table = name_in(self.key(begin));
-            let end = match table {
-                // The rows of a table lie side by side: the blocks between need no look.
-                Some(name) => {
-                    let behind = [name.as_bytes(), &[1]].concat();
-                    self.count_while(|first| cut(first).0 < &behind[..])
-                }
-                None => begin + 1,
-            };
-            let lengths = self.lengths[begin..end].iter();
-            sizes.add(table, lengths.map(|length| u64::from(*length)).sum());
-            begin = end;
-        }
-        sizes
-    }
-
-    /// Whether its parts match each other, and match blocks of `data_bytes` bytes.
-    pub(super) fn is_whole(&self, data_bytes: u64) -> bool {
-        let blocks = self.name_ends.len();
-        let ends = [0].iter().chain(&self.name_ends);
-        let are_names = ends.zip(&self.name_ends).all(|(start, end)| {
-            end.checked_sub(*start)
-                .is_some_and(|length| length as usize >= TIMESTAMP_BYTES)
-        });
-        are_names
-            && blocks > 0
-            && self.name_ends.last().map(|end| *end as usize) == Some(self.names.len())
-            && (self.lengths.len(), self.sums.len()) == (blocks, blocks)
-            && (self.newest.len() == blocks || self.newest.is_empty())
-            && self.lengths.iter().map(|length| u64::from(*length)).sum::<u64>() == data_bytes
-            && self.last.len() >= TIMESTAMP_BYTES
-            && (1..blocks).all(|block| compare(self.name(block - 1), self.name(block)).is_lt())
-            && compare(self.name(blocks - 1), &self.last).is_le()
-    }
-}
-
-/// The name of the file of a run.
+/// The name of a file.
 pub(super) fn file_name(owner: &str, number: u64) -> String {
     format!("{owner}-{number:016x}.run")
 }
 
-/// A run: ordered rows that never change.
-pub(in crate::store) struct Run {
-    entry: RunEntry,
-    path: String,
-    file: Arc<dyn File>,
-    index: Index,
-    /// Where each block begins.
-    starts: Vec<u64>,
-    filter: Filter,
-    tree: BlockTree,
-    table_sizes: TableSizes,
-    cache: Arc<BlockCache>,
-    is_obsolete: AtomicBool,
-    flaws: flaws::Flaws,
-    /// Blocks that hold the versions of one key and nothing else, ascending. Only the process that
-    /// wrote the run knows them, which is enough because versions are soon merged away.
-    pub(super) chains: Vec<Range<usize>>,
-    /// About how many of its bytes are neither covered nor transient. The process that wrote the
-    /// run has counted them, and another goes by the number of rows.
-    pub(in crate::store) live_bytes: u64,
+/// What stays in memory of the index of a file.
+pub(super) enum FileIndex {
+    Plain(Arc<Section>),
+    /// With the stored length of the directory.
+    Paged(Directory, u64),
 }
 
-impl Run {
+/// Ordered rows that never change.
+pub(in crate::store) struct RunFile {
+    entry: FileEntry,
+    path: String,
+    file: Arc<dyn File>,
+    pub(super) index: FileIndex,
+    pub(super) first: Key,
+    pub(super) last: Key,
+    pub(super) table_sizes: TableSizes,
+    pub(super) cache: Arc<BlockCache>,
+    is_obsolete: AtomicBool,
+    flaws: flaws::Flaws,
+    /// About how many of its bytes are neither covered nor transient. The process that wrote the
+    /// file has counted them, and another goes by the number of rows.
+    pub(super) live_bytes: u64,
+}
+
+impl RunFile {
     pub(super) fn new(
-        entry: RunEntry,
+        entry: FileEntry,
         path: String,
         file: Arc<dyn File>,
-        mut index: Index,
+        mut index: FileIndex,
         cache: Arc<BlockCache>,
     ) -> Self {
-        let filter = Filter::of_bytes(std::mem::take(&mut index.filter)).expect("it was looked at, or made here");
-        let starts = index.lengths.iter().scan(0, |next, length| {
-            let start = *next;
-            *next += u64::from(*length);
-            Some(start)
-        });
+        let (first, last, table_sizes) = match &mut index {
+            FileIndex::Plain(one) => (Key::new(one.keys().0), Key::new(one.keys().1), one.index.table_sizes()),
+            FileIndex::Paged(all, _) => (
+                all.first.clone(),
+                all.last.clone(),
+                std::mem::take(&mut all.table_sizes),
+            ),
+        };
         Self {
             live_bytes: entry.data_bytes / entry.rows.max(1) * entry.rows.saturating_sub(entry.garbage),
-            starts: starts.collect(),
-            tree: BlockTree::new(index.lengths.len(), |block| index.key(block), cut(&index.last).0),
-            table_sizes: index.table_sizes(),
             entry,
             path,
             file,
-            filter,
             index,
+            first,
+            last,
+            table_sizes,
             cache,
             is_obsolete: AtomicBool::new(false),
             flaws: flaws::Flaws::default(),
-            chains: Vec::new(),
         }
     }
 
-    /// Opens the run beside the file `owner` that has this entry. It fails if the medium fails, or
-    /// if the file is not what was noted.
-    pub(in crate::store) fn open(
+    /// Opens the file with this entry beside the file `owner`. It fails if the medium fails, or if
+    /// the file is not what was noted.
+    pub(super) fn open(
         disk: &dyn Disk,
         owner: &str,
-        entry: RunEntry,
+        (entry, directory_bytes): (FileEntry, Option<u64>),
         cache: &Arc<BlockCache>,
     ) -> Result<Self, StoreError> {
         let name = file_name(owner, entry.number);
@@ -224,24 +149,29 @@ impl Run {
             let expected = entry.data_bytes + entry.index_bytes;
             return Err(damaged(&format!("the file has {bytes} bytes, expected {expected}")));
         }
-        let mut index = vec![0; entry.index_bytes as usize];
-        file.read(entry.data_bytes, &mut index)
+        let length = directory_bytes.unwrap_or(entry.index_bytes).min(bytes);
+        let mut stored = vec![0; length as usize];
+        file.read(bytes - length, &mut stored)
             .map_err(failed("read the index"))?;
-        if xxh3_64(&index) != entry.index_sum {
+        if xxh3_64(&stored) != entry.index_sum {
             return Err(damaged("it does not match the recorded checksum"));
         }
         if entry.newest.is_none() {
             // Format 2 ends before the last list, which is then empty.
-            codec::encode_plain(&Vec::<Hlc>::new(), &mut index);
+            codec::encode_plain(&Vec::<Hlc>::new(), &mut stored);
         }
-        let index: Index = codec::decode_verified(&index).map_err(|error| damaged(&error.to_string()))?;
-        if !index.is_whole(entry.data_bytes) || Filter::of_bytes(index.filter.clone()).is_none() {
-            return Err(damaged("its parts are inconsistent"));
-        }
+        let index = if directory_bytes.is_some() {
+            let directory = codec::decode_verified::<Directory>(&stored).ok();
+            let directory = directory.filter(|directory| directory.is_whole(entry.data_bytes));
+            FileIndex::Paged(directory.ok_or_else(|| damaged("its parts are inconsistent"))?, length)
+        } else {
+            let section = Section::decode(&stored, 0, 0..entry.data_bytes);
+            FileIndex::Plain(Arc::new(section.map_err(|reason| damaged(&reason))?))
+        };
         Ok(Self::new(entry, path, file, index, Arc::clone(cache)))
     }
 
-    /// Removes the runs beside the file `owner` from `disk`, except those that `is_kept` names.
+    /// Removes the files of runs beside the file `owner` from `disk`, except those that `is_kept` names.
     pub(in crate::store) fn remove_others(
         disk: &dyn Disk,
         owner: &str,
@@ -262,120 +192,178 @@ impl Run {
         Ok(())
     }
 
-    /// Notes that the run will seldom be read, see [`File::set_aside`].
+    /// Lets the medium close the file between reads, see [`File::set_aside`].
     pub(in crate::store) fn set_aside(&self) {
         self.file.set_aside();
     }
 
-    /// Notes that no manifest names the run any more.
+    /// Notes that no manifest names the file any more.
     pub(in crate::store) fn set_obsolete(&self) {
         self.is_obsolete.store(true, Ordering::Relaxed);
     }
 
-    /// Drops the run. If it is obsolete, this first gives most of its space back, piece by piece.
-    /// That takes long, so it is for a thread for which nothing waits. Closing the file does the
-    /// rest.
-    pub(in crate::store) fn retire(self) {
-        if !self.is_obsolete.load(Ordering::Relaxed) {
-            return;
-        }
-        let mut bytes = self.entry.data_bytes + self.entry.index_bytes;
-        let mut is_sound = true;
-        while is_sound && bytes > FREED_AT_ONCE {
-            bytes -= FREED_AT_ONCE;
-            is_sound = self.file.set_len(bytes).and_then(|()| self.file.sync()).is_ok();
-        }
-    }
-
-    pub(in crate::store) fn entry(&self) -> &RunEntry {
+    pub(in crate::store) fn entry(&self) -> &FileEntry {
         &self.entry
     }
 
-    /// The key of the first row, and that of the last.
-    pub(in crate::store) fn keys(&self) -> (&[u8], &[u8]) {
-        (self.index.key(0), cut(&self.index.last).0)
+    /// Its size on disk.
+    pub(in crate::store) fn bytes(&self) -> u64 {
+        self.entry.data_bytes + self.entry.index_bytes
     }
 
-    /// About how many bytes each table has in it.
-    pub(in crate::store) fn table_sizes(&self) -> &TableSizes {
-        &self.table_sizes
-    }
-
-    /// Whether it may have rows of `key`, which has [this hash](hash_of).
-    #[inline]
-    pub(super) fn may_have(&self, key: &[u8], hash: u64) -> bool {
-        self.filter.may_have(hash) && {
-            let (first, last) = self.keys();
-            compare_keys(first, key).is_le() && compare_keys(key, last).is_le()
+    /// The stored length of its directory, if it is paged.
+    pub(in crate::store) fn directory_bytes(&self) -> Option<u64> {
+        match self.index {
+            FileIndex::Plain(_) => None,
+            FileIndex::Paged(_, bytes) => Some(bytes),
         }
     }
 
-    /// Finds the newest row of `key` at or below `at`, and returns what `read` makes of it. `runs`
-    /// must be ordered with the newest first.
-    pub(in crate::store) fn find<T>(
-        runs: &[Arc<Self>],
-        (key, at): (&[u8], Timestamp),
-        read: impl FnOnce(Row<'_>) -> T,
-    ) -> Result<Option<T>, StoreError> {
-        let hash = hash_of(key);
-        for run in runs.iter().filter(|run| run.may_have(key, hash)) {
-            let mut descent = run.tree.root();
-            let is_begun = |block| is_upto(run.index.name(block), key, at);
-            while run.tree.descend(&mut descent, key, is_begun) {}
-            let block = run.block(descent.place)?;
-            let place = block.count_while(|name| is_upto(name, key, at)).checked_sub(1);
-            if let Some(row) = place.map(|place| block.row(place)).filter(|row| row.key() == key) {
-                return Ok(Some(read(row)));
+    /// About how much memory it takes beside the cache.
+    pub(in crate::store) fn resident_bytes(&self) -> u64 {
+        self.directory()
+            .map_or(self.entry.index_bytes / 2 * 3, Directory::memory_bytes)
+    }
+
+    #[inline]
+    pub(super) fn directory(&self) -> Option<&Directory> {
+        match &self.index {
+            FileIndex::Plain(_) => None,
+            FileIndex::Paged(directory, _) => Some(directory),
+        }
+    }
+
+    #[inline]
+    pub(super) fn sections(&self) -> usize {
+        self.directory().map_or(1, |directory| directory.sections.len())
+    }
+
+    /// The only section that can have `key`.
+    #[inline]
+    pub(super) fn section_for(&self, key: &[u8]) -> usize {
+        self.directory().map_or(0, |directory| directory.section_for(key))
+    }
+
+    /// The section that is nearest to the byte at `offset`.
+    pub(super) fn section_at(&self, offset: u64) -> usize {
+        let begun = |all: &Directory| all.sections[1..].partition_point(|one| one.data.start <= offset);
+        self.directory().map_or(0, begun)
+    }
+
+    /// The key that divides a section from the one before it, if the file has both.
+    #[inline]
+    pub(super) fn separator(&self, section: usize) -> Option<&[u8]> {
+        let directory = self
+            .directory()
+            .filter(|all| (1..all.sections.len()).contains(&section))?;
+        Some(directory.separator(section))
+    }
+
+    /// About where the rows from `key` on begin. It reads nothing.
+    pub(super) fn offset_of(&self, key: &Key) -> u64 {
+        match &self.index {
+            _ if *key <= self.first => 0,
+            _ if *key > self.last => self.entry.data_bytes,
+            FileIndex::Plain(one) => one.start_of(one.index.count_while(|name| cut(name).0 < key.as_bytes())),
+            FileIndex::Paged(all, _) => all.sections[all.section_for(key.as_bytes())].data.end,
+        }
+    }
+
+    /// Returns a section, and keeps it in the cache from then on as long as there is space.
+    #[inline]
+    pub(super) fn section(&self, number: usize) -> Result<Cow<'_, Arc<Section>>, StoreError> {
+        match &self.index {
+            FileIndex::Plain(section) => Ok(Cow::Borrowed(section)),
+            FileIndex::Paged(directory, _) => {
+                let read = || self.read_section(directory, number);
+                self.cache.section((self.entry.number, number), read).map(Cow::Owned)
             }
         }
-        Ok(None)
     }
 
-    pub(in crate::store) fn filter(&self) -> &Filter {
-        &self.filter
+    /// The same for upkeep, which leaves the cache to the reads of users.
+    pub(super) fn section_once(&self, number: usize) -> Result<Arc<Section>, StoreError> {
+        match &self.index {
+            FileIndex::Plain(section) => Ok(Arc::clone(section)),
+            FileIndex::Paged(directory, _) => match self.cache.peek_section((self.entry.number, number)) {
+                Some(section) => Ok(section),
+                None => self.read_section(directory, number),
+            },
+        }
     }
 
-    pub(super) fn tree(&self) -> &BlockTree {
-        &self.tree
+    /// Tells the medium that the section of `key` will be read, unless it is in memory.
+    pub(super) fn announce_section(&self, key: &[u8]) {
+        let number = self.section_for(key);
+        if let Some(directory) = self.directory()
+            && self.cache.peek_section((self.entry.number, number)).is_none()
+        {
+            let [first, _] = self.copies_of(directory, number);
+            self.file.announce(first, directory.sections[number].index.len() as u64);
+        }
     }
 
-    pub(super) fn blocks(&self) -> usize {
-        self.starts.len()
+    /// Where the two copies of a section's index begin. The first ones of all sections lie side by
+    /// side, so that they take few pages of the system's cache.
+    fn copies_of(&self, directory: &Directory, section: usize) -> [u64; 2] {
+        let entry = &directory.sections[section];
+        [self.entry.data_bytes + u64::from(entry.index.start), entry.data.end]
     }
 
-    /// The block with the byte at `offset`, and the place of that byte in it.
-    pub(super) fn block_at(&self, offset: u64) -> (usize, u64) {
-        let block = self.starts.partition_point(|start| *start <= offset) - 1;
-        (block, offset - self.starts[block])
-    }
-
-    /// About how many bytes the rows of these keys take. It reads nothing.
-    pub(in crate::store) fn bytes_within(&self, range: &KeyRange) -> u64 {
-        let start_of = |key: &Key| {
-            self.starts
-                .get(self.index.count_while(|name| cut(name).0 < key.as_bytes()))
+    #[inline(never)]
+    fn read_section(&self, directory: &Directory, number: usize) -> Result<Arc<Section>, StoreError> {
+        let entry = &directory.sections[number];
+        let damaged = |reason: String| StoreError::Damaged {
+            file: self.path.clone(),
+            place: format!("the index at byte {}", entry.data.end),
+            reason,
         };
-        let offset_of = |key: Option<&Key>| key.and_then(start_of).copied().unwrap_or(self.entry.data_bytes);
-        offset_of(range.end()).saturating_sub(offset_of(Some(range.start())))
+        let mut bytes = vec![0; entry.index.len()];
+        for offset in self.copies_of(directory, number) {
+            self.read_at(offset, &mut bytes, None)?;
+            if xxh3_64(&bytes) == entry.index_sum {
+                let section = Section::decode(&bytes, directory.first_block(number), entry.data.clone());
+                return section.map(Arc::new).map_err(damaged);
+            }
+            self.note_damaged_index();
+        }
+        Err(self.note_lost(damaged("checksum mismatch in both copies".to_owned())))
     }
 
-    pub(super) fn index(&self) -> &Index {
-        &self.index
+    /// The newest row of `key` at or below `at`, as its block and its position there. The key must
+    /// lie between the first and the last one of the section.
+    #[inline]
+    pub(super) fn find(
+        &self,
+        section: &Arc<Section>,
+        (key, at): (&[u8], Timestamp),
+    ) -> Result<Option<(Block, usize)>, StoreError> {
+        let mut descent = section.tree.root();
+        let is_begun = |block| is_upto(section.index.name(block), key, at);
+        while section.tree.descend(&mut descent, key, is_begun) {}
+        let block = self.block(section, descent.place, None)?;
+        let row = block.count_while(|name| is_upto(name, key, at)).checked_sub(1);
+        Ok(row.filter(|row| block.key(*row) == key).map(|row| (block, row)))
     }
 
-    /// Returns a block, and keeps it in the cache from then on as long as there is space.
-    pub(super) fn block(&self, number: usize) -> Result<Block, StoreError> {
+    /// Returns a block, and keeps it in the cache from then on as long as there is space. A `scan`
+    /// is likely to need the next blocks in its direction.
+    pub(super) fn block(
+        &self,
+        section: &Arc<Section>,
+        number: usize,
+        scan: Option<Direction>,
+    ) -> Result<Block, StoreError> {
         hurry::spend(1)?;
-        let place = (self.entry.number, number);
+        let place = (self.entry.number, section.first_block + number);
         if let Some(block) = self.cache.get(place) {
             return Ok(block);
         }
-        hurry::spend(usize::MAX)?;
-        let mut bytes = self.cache.buffer(self.index.lengths[number] as usize);
-        self.read_from(number, Arc::make_mut(&mut bytes))?;
-        let block = self.verified(number, bytes)?;
+        let mut bytes = self.cache.buffer(section.index.lengths[number] as usize);
+        self.read_at(section.start_of(number), Arc::make_mut(&mut bytes), scan)?;
+        let block = self.verified(section, number, bytes)?;
         // Scans of neighbouring keys may enter the first and the last block of transient rows.
-        let is_transient = |block| block < self.blocks() && self.index.key(block).starts_with(TRANSIENT_PREFIX);
+        let is_transient = |block| block < section.blocks() && section.index.key(block).starts_with(TRANSIENT_PREFIX);
         if !(number > 0 && is_transient(number - 1) && is_transient(number + 1)) {
             self.cache.insert(place, block.clone());
         }
@@ -383,45 +371,35 @@ impl Run {
     }
 
     /// Returns a block if it is in the cache. Otherwise it tells the medium of the coming read.
-    pub(super) fn cached_or_announced(&self, number: usize) -> Option<Block> {
-        let block = self.cache.peek((self.entry.number, number));
+    pub(super) fn cached_or_announced(&self, section: &Section, number: usize) -> Option<Block> {
+        let block = self.cache.peek((self.entry.number, section.first_block + number));
         if block.is_none() {
             self.file
-                .announce(self.starts[number], self.index.lengths[number].into());
+                .announce(section.start_of(number), section.index.lengths[number].into());
         }
         block
     }
 
-    /// The first of these blocks that have at most about `bytes_max` bytes together, but at least
-    /// one.
-    pub(super) fn blocks_within(&self, blocks: &Range<usize>, bytes_max: u64) -> Range<usize> {
-        let end_max = self.starts[blocks.start] + bytes_max;
-        let count = self.starts[blocks.clone()].partition_point(|start| *start < end_max);
-        // A compressed block takes more memory than disk space.
-        blocks.start..blocks.start + count.min(bytes_max as usize / super::block::BLOCK_BYTES).max(1)
-    }
-
     /// Reads these blocks at once.
-    pub(super) fn read(&self, blocks: Range<usize>) -> Result<Vec<Block>, StoreError> {
-        let lengths = &self.index.lengths[blocks.clone()];
-        let mut bytes = vec![0; lengths.iter().map(|length| *length as usize).sum()];
-        self.read_from(blocks.start, &mut bytes)?;
+    pub(super) fn read(&self, section: &Arc<Section>, blocks: Range<usize>) -> Result<Vec<Block>, StoreError> {
+        let start = section.start_of(blocks.start);
+        let mut bytes = vec![0; (section.start_of(blocks.end) - start) as usize];
+        self.read_at(start, &mut bytes, None)?;
         let mut rest = &bytes[..];
-        let parts = blocks.zip(lengths).map(|(number, length)| {
-            let block = rest.split_off(..*length as usize).expect("as many bytes were read");
-            self.verified(number, block.into())
+        let parts = blocks.map(|number| {
+            let block = rest.split_off(..section.index.lengths[number] as usize);
+            self.verified(section, number, block.expect("as many bytes were read").into())
         });
         // Every block is checked, so that all damage among them is known afterwards.
         Vec::from_iter(parts).into_iter().collect()
     }
 
-    fn read_from(&self, block: usize, bytes: &mut [u8]) -> Result<(), StoreError> {
-        let read = self.file.read(self.starts[block], bytes);
-        /// What a medium answers for a bad sector.
-        const EIO: i32 = 5;
-        let is_lost =
-            |error: &io::Error| error.kind() == io::ErrorKind::UnexpectedEof || error.raw_os_error() == Some(EIO);
-        match read {
+    fn read_at(&self, offset: u64, bytes: &mut [u8], scan: Option<Direction>) -> Result<(), StoreError> {
+        let is_lost = |error: &io::Error| {
+            matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::NotFound)
+                || error.raw_os_error() == Some(EIO)
+        };
+        match hurry::read(&self.file, offset, bytes, scan) {
             // The checksums then show which blocks are missing.
             Err(error) if is_lost(&error) && self.cache.alarm.get().is_some() => Ok(()),
             read => read.map_err(|error| StoreError::of_file(&self.path, "read the file", error)),
@@ -429,14 +407,14 @@ impl Run {
     }
 
     /// The block of this number, if these are its bytes.
-    fn verified(&self, number: usize, bytes: Arc<[u8]>) -> Result<Block, StoreError> {
+    fn verified(&self, section: &Arc<Section>, number: usize, bytes: Arc<[u8]>) -> Result<Block, StoreError> {
         let damaged = |reason: &str| StoreError::Damaged {
             file: self.path.clone(),
-            place: format!("the block at byte {}", self.starts[number]),
+            place: format!("the block at byte {}", section.start_of(number)),
             reason: reason.to_owned(),
         };
-        if xxh3_64(&bytes) != self.index.sums[number] {
-            return self.patched(number, damaged("checksum mismatch"));
+        if xxh3_64(&bytes) != section.index.sums[number] {
+            return self.patched(section, number, damaged("checksum mismatch"));
         }
         super::compression::content_of(bytes, |length| self.cache.buffer(length))
             .and_then(Block::new)
@@ -444,17 +422,20 @@ impl Run {
     }
 }
 
-impl Drop for Run {
+impl Drop for RunFile {
     fn drop(&mut self) {
-        for block in 0..self.blocks() {
-            self.cache.remove((self.entry.number, block));
-        }
+        let blocks = match &self.index {
+            FileIndex::Plain(section) => section.blocks(),
+            FileIndex::Paged(directory, _) => directory.first_block(self.sections()),
+        };
+        (0..blocks).for_each(|block| self.cache.remove((self.entry.number, block)));
+        (0..self.sections()).for_each(|section| self.cache.remove_section((self.entry.number, section)));
     }
 }
 
-impl fmt::Debug for Run {
+impl fmt::Debug for RunFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Run")
+        f.debug_struct("RunFile")
             .field("path", &self.path)
             .field("entry", &self.entry)
             .finish_non_exhaustive()

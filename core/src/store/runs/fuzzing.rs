@@ -3,9 +3,10 @@
 //! This module exists only with the feature `fuzzing`, and is no part of the interface.
 
 use super::block::{Block, BlockBuilder};
+use super::directory::Directory;
 use super::filter::{Filter, hash_of};
 use super::name::{compare, cut, row_name};
-use super::run::Index;
+use super::section::Index;
 use crate::codec;
 use crate::time::{Hlc, Timestamp};
 
@@ -17,6 +18,12 @@ pub fn run(bytes: &[u8]) {
             let row = block.row(place);
             std::hint::black_box((row.key(), row.at(), row.value()));
         }
+    }
+    if let Some(directory) = codec::decode_plain::<Directory>(bytes)
+        .ok()
+        .filter(|one| one.is_whole(u64::MAX))
+    {
+        std::hint::black_box(directory.separator(directory.section_for(bytes)));
     }
     let Ok(index) = codec::decode_plain::<Index>(bytes) else {
         return;

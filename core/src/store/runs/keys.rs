@@ -4,16 +4,21 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::block::{Block, RowSpan};
+use super::file::RunFile;
 use super::name::{compare_keys, cut, is_upto};
 use super::row::Row;
-use super::run::Run;
+use super::run::{Part, Run};
+use super::section::Section;
 use crate::key::{Direction, Key, KeyRange};
 use crate::store::StoreError;
 use crate::time::Timestamp;
 
 /// Stands at one key of a range.
 pub(in crate::store) struct KeyCursor {
-    run: Arc<Run>,
+    file: Arc<RunFile>,
+    section: Arc<Section>,
+    /// The rest of the range, if the run goes on beyond that section.
+    rest: Option<Box<(Arc<Run>, KeyRange)>>,
     is_forward: bool,
     /// The bound of the range towards which it moves.
     bound: Option<Key>,
@@ -28,31 +33,92 @@ enum Position {
         place: usize,
         span: RowSpan,
     },
-    /// At one of the run's [chains](Run::chains), none of which it has read.
+    /// At one of the section's [chains](Section::chains), none of which it has read.
     Chain(Range<usize>),
     End,
 }
 
 impl KeyCursor {
-    pub(in crate::store) fn new(run: &Arc<Run>, range: &KeyRange, direction: Direction) -> Result<Self, StoreError> {
-        let is_forward = direction == Direction::Forward;
-        let (first, bound) = if is_forward {
-            (Some(range.start()), range.end())
+    /// A cursor at the first key that the run has of a range, if it has any.
+    pub(in crate::store) fn new(
+        run: &Arc<Run>,
+        range: &KeyRange,
+        direction: Direction,
+    ) -> Result<Option<Self>, StoreError> {
+        let Some(mut cursor) = Self::in_first_section(run, range, direction == Direction::Forward)? else {
+            return Ok(None);
+        };
+        cursor.keep_going()?;
+        Ok(Some(cursor).filter(|cursor| cursor.key().is_some()))
+    }
+
+    #[inline(always)]
+    fn in_first_section(run: &Arc<Run>, range: &KeyRange, is_forward: bool) -> Result<Option<Self>, StoreError> {
+        let parts = run.parts_within(range);
+        let Some((Part { file, first }, others)) = (if is_forward {
+            parts.split_first()
         } else {
-            (range.end(), Some(range.start()))
+            parts.split_last()
+        }) else {
+            return Ok(None);
+        };
+        let (start, end) = (range.start().max(first), range.end());
+        let (number, rest) = if is_forward {
+            let number = file.section_for(start.as_bytes());
+            let next = file
+                .separator(number + 1)
+                .or(others.first().map(|next| next.first.as_bytes()));
+            (number, next.map(|next| range.within(&KeyRange::from(Key::new(next)))))
+        } else {
+            let number = end.map_or(file.sections() - 1, |end| {
+                let number = file.section_for(end.as_bytes());
+                number - usize::from(file.separator(number) == Some(end.as_bytes()))
+            });
+            let within = file.separator(number).filter(|lowest| *lowest > start.as_bytes());
+            let lowest = within.or(others.last().map(|_| first.as_bytes()));
+            (
+                number,
+                lowest.map(|lowest| KeyRange::new(range.start().clone(), Key::new(lowest))),
+            )
+        };
+        let (from, bound) = if is_forward {
+            (Some(start), end)
+        } else {
+            (end, Some(start))
         };
         let mut cursor = Self {
-            run: Arc::clone(run),
+            file: Arc::clone(file),
+            section: file.section(number)?.into_owned(),
+            rest: rest
+                .filter(|rest| !rest.is_empty())
+                .map(|rest| Box::new((Arc::clone(run), rest))),
             is_forward,
             bound: bound.cloned(),
             position: Position::End,
         };
-        let (lowest, highest) = run.keys();
-        if range.start().as_bytes() <= highest && range.end().is_none_or(|end| lowest < end.as_bytes()) {
-            cursor.seek(|key| first.is_none_or(|first| compare_keys(key, first.as_bytes()).is_lt()))?;
-            cursor.keep_within_range();
+        cursor.seek(|key| from.is_none_or(|from| compare_keys(key, from.as_bytes()).is_lt()))?;
+        Ok(Some(cursor))
+    }
+
+    /// Ends at the bound, and goes on from the end of a section to the next that has a key.
+    #[inline(always)]
+    fn keep_going(&mut self) -> Result<(), StoreError> {
+        self.keep_within_range();
+        match self.position {
+            Position::End if self.rest.is_some() => self.enter_rest(),
+            _ => Ok(()),
         }
-        Ok(cursor)
+    }
+
+    #[cold]
+    fn enter_rest(&mut self) -> Result<(), StoreError> {
+        while let Some(rest) = self.rest.take_if(|_| matches!(self.position, Position::End))
+            && let Some(next) = Self::in_first_section(&rest.0, &rest.1, self.is_forward)?
+        {
+            *self = next;
+            self.keep_within_range();
+        }
+        Ok(())
     }
 
     /// The key; `None` behind the last one.
@@ -60,7 +126,7 @@ impl KeyCursor {
     pub(in crate::store) fn key(&self) -> Option<&[u8]> {
         match &self.position {
             Position::Row { block, span, .. } => Some(block.row_in(*span).key()),
-            Position::Chain(blocks) => Some(self.run.index().key(blocks.start)),
+            Position::Chain(blocks) => Some(self.section.index.key(blocks.start)),
             Position::End => None,
         }
     }
@@ -82,14 +148,15 @@ impl KeyCursor {
             let row = block.row_in(*span);
             let next = || match place + 1 < block.rows() {
                 true => Some(block.row(place + 1).name),
-                false => (number + 1 < self.run.blocks()).then(|| self.run.index().name(number + 1)),
+                false => (number + 1 < self.section.blocks()).then(|| self.section.index.name(number + 1)),
             };
             let is_newest = !self.is_forward || next().is_none_or(|next| !is_upto(next, key, at));
             if is_newest && row.at() <= at {
                 return Ok(Some(read(row)));
             }
         }
-        Run::find(std::slice::from_ref(&self.run), (key, at), read)
+        let found = self.file.find(&self.section, (key, at))?;
+        Ok(found.map(|(block, row)| read(block.row(row))))
     }
 
     /// Moves forward over the keys below `limit` that have a single version, which is a value at or
@@ -146,21 +213,20 @@ impl KeyCursor {
                 break;
             }
         }
-        self.keep_within_range();
-        Ok(())
+        self.keep_going()
     }
 
     /// Moves to the first key that is not below, or backwards to the last one that is.
     fn seek(&mut self, is_below: impl Fn(&[u8]) -> bool) -> Result<(), StoreError> {
         let Some(number) = self
-            .run
-            .index()
+            .section
+            .index
             .count_while(|name| is_below(cut(name).0))
             .checked_sub(1)
         else {
             return self.leave(0..0);
         };
-        self.enter(number)?;
+        self.enter(number, None)?;
         match &self.position {
             Position::Row { block, .. } => self.stand_beside(block.count_while(|name| is_below(cut(name).0))),
             Position::Chain(blocks) if self.is_forward => self.leave(blocks.clone()),
@@ -194,18 +260,25 @@ impl KeyCursor {
     /// Moves past these blocks. The next one is read only if it may have keys of the range.
     fn leave(&mut self, blocks: Range<usize>) -> Result<(), StoreError> {
         let edge = Some(if self.is_forward { blocks.end } else { blocks.start });
-        let edge = edge.filter(|edge| *edge < self.run.blocks() && self.is_within(self.run.index().key(*edge)));
+        let edge = edge.filter(|edge| *edge < self.section.blocks() && self.is_within(self.section.index.key(*edge)));
+        let direction = if self.is_forward {
+            Direction::Forward
+        } else {
+            Direction::Backward
+        };
         self.position = Position::End;
         edge.and_then(|edge| edge.checked_sub(usize::from(!self.is_forward)))
-            .map_or(Ok(()), |next| self.enter(next))
+            .map_or(Ok(()), |next| {
+                self.enter(next, (!blocks.is_empty()).then_some(direction))
+            })
     }
 
-    fn enter(&mut self, number: usize) -> Result<(), StoreError> {
-        let chains = &self.run.chains;
+    fn enter(&mut self, number: usize, scan: Option<Direction>) -> Result<(), StoreError> {
+        let chains = &self.section.chains;
         self.position = match chains.get(chains.partition_point(|chain| chain.end <= number)) {
             Some(chain) if chain.start <= number => Position::Chain(chain.clone()),
             _ => {
-                let block = self.run.block(number)?;
+                let block = self.file.block(&self.section, number, scan)?;
                 let place = if self.is_forward { 0 } else { block.rows() - 1 };
                 Position::Row {
                     number,

@@ -3,24 +3,39 @@
 use std::sync::Arc;
 
 use super::block::Block;
+use super::file::RunFile;
 use super::filter::hash_of;
 use super::name::is_upto;
 use super::row::Row;
 use super::run::Run;
+use super::section::Section;
 use crate::store::StoreError;
 use crate::time::Timestamp;
 
-/// The block of a run that was read last, by its number.
+/// The section and the block that were read last, each with the number of its file and its own.
 #[derive(Debug, Default)]
-struct Last(Option<(usize, Block)>);
+struct Last {
+    section: Option<((u64, usize), Arc<Section>)>,
+    block: Option<((u64, usize), Block)>,
+}
 
 impl Last {
-    fn block(&mut self, run: &Run, number: usize) -> Result<&Block, StoreError> {
-        let last = match self.0.take().filter(|(last, _)| *last == number) {
+    fn section(&mut self, file: &RunFile, number: usize) -> Result<Arc<Section>, StoreError> {
+        let wanted = (file.entry().number, number);
+        let last = match self.section.take().filter(|(last, _)| *last == wanted) {
             Some(last) => last,
-            None => (number, run.read(number..number + 1)?.swap_remove(0)),
+            None => (wanted, file.section_once(number)?),
         };
-        Ok(&self.0.insert(last).1)
+        Ok(Arc::clone(&self.section.insert(last).1))
+    }
+
+    fn block(&mut self, file: &RunFile, section: &Arc<Section>, number: usize) -> Result<&Block, StoreError> {
+        let wanted = (file.entry().number, section.first_block + number);
+        let last = match self.block.take().filter(|(last, _)| *last == wanted) {
+            Some(last) => last,
+            None => (wanted, file.read(section, number..number + 1)?.swap_remove(0)),
+        };
+        Ok(&self.block.insert(last).1)
     }
 }
 
@@ -34,15 +49,26 @@ impl Probe {
         Self(runs.into_iter().map(|run| (Arc::clone(run), Last::default())).collect())
     }
 
-    /// The timestamp of the newest row of `key` at or below `at`, and the number of its run.
+    /// The timestamp of the newest row of `key` at or below `at`, and the number of its file.
     pub(in crate::store) fn find(&mut self, key: &[u8], at: Timestamp) -> Result<Option<(Timestamp, u64)>, StoreError> {
         let hash = hash_of(key);
-        for (run, last) in self.0.iter_mut().filter(|(run, _)| run.may_have(key, hash)) {
+        for (run, last) in &mut self.0 {
+            let part = run.part_for(key);
+            let section = part
+                .spans(key)
+                .then(|| last.section(&part.file, part.file.section_for(key)));
+            let Some(section) = section.transpose()?.filter(|section| section.may_have(key, hash)) else {
+                continue;
+            };
             let is_upto = |name: &[u8]| is_upto(name, key, at);
-            let block = last.block(run, run.index().count_while(is_upto).saturating_sub(1))?;
+            let block = last.block(
+                &part.file,
+                &section,
+                section.index.count_while(is_upto).saturating_sub(1),
+            )?;
             let row = block.count_while(is_upto).checked_sub(1).map(|place| block.row(place));
             if let Some(row) = row.filter(|row| row.key() == key) {
-                return Ok(Some((row.at(), run.entry().number)));
+                return Ok(Some((row.at(), part.number())));
             }
         }
         Ok(None)
@@ -52,13 +78,19 @@ impl Probe {
 /// What `read` makes of `count` rows at even distances in the bytes of a run. So each stands for as
 /// many bytes, and a large row may come several times.
 pub(in crate::store) fn sample<T>(run: &Run, count: u64, read: impl Fn(Row<'_>) -> T) -> Result<Vec<T>, StoreError> {
-    let mut last = Last::default();
+    let (mut last, mut parts, mut passed) = (Last::default(), run.parts(), 0);
     let one = |place: u64| {
-        let (number, mut left) = run.block_at((2 * place + 1) * run.entry().data_bytes / (2 * count));
-        let block = last.block(run, number)?;
+        let wanted = (2 * place + 1) * run.totals.data_bytes / (2 * count);
+        while passed + parts[0].bytes() <= wanted {
+            (passed, parts) = (passed + parts[0].bytes(), &parts[1..]);
+        }
+        let (file, offset) = (&parts[0].file, parts[0].trimmed_bytes() + wanted - passed);
+        let section = last.section(file, file.section_at(offset))?;
+        let (number, mut left) = section.block_at(offset);
+        let block = last.block(file, &section, number)?;
         // From the stored bytes of the block to those of its rows.
         left = left * (0..block.rows()).map(|row| block.row(row).bytes()).sum::<u64>()
-            / u64::from(run.index().lengths[number]);
+            / u64::from(section.index.lengths[number]);
         let is_passed = |row: &usize| {
             left.checked_sub(block.row(*row).bytes())
                 .map(|rest| left = rest)

@@ -1,4 +1,4 @@
-//! A search tree over the first keys of the blocks of a run. It is made when the run is opened.
+//! A search tree over the first keys of the blocks of a section. It is made when that is read.
 //!
 //! A binary search among the keys themselves waits for memory twice in most of its steps. A node of
 //! this tree is one line of the processor's caches, and chooses among sixteen children. All keys

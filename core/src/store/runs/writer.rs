@@ -1,4 +1,4 @@
-//! Writes a run.
+//! Writes one file of a run.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -8,12 +8,14 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::block::{BLOCK_BYTES, Block, BlockBuilder};
 use super::cache::BlockCache;
 use super::compression;
+use super::directory::{Directory, SectionEntry};
+use super::file::{FileEntry, FileIndex, RunFile, file_name};
 use super::filter::{Filter, hash_of};
 use super::name::{compare_keys, cut, timestamp_of};
 use super::row::Row;
-use super::run::{Index, Run, RunEntry, file_name};
+use super::section::{Index, Section};
 use crate::codec;
-use crate::key::TRANSIENT_PREFIX;
+use crate::key::{Key, TRANSIENT_PREFIX};
 use crate::store::StoreError;
 use crate::store::disk::{Disk, File};
 use crate::store::touch::touch;
@@ -22,13 +24,35 @@ use crate::store::touch::touch;
 /// the log, which is on the same medium, would wait for them.
 const WRITE_BYTES: usize = 2 << 20;
 
-/// A run that is being written. Its file counts only after it is [finished](RunWriter::finish) and
+/// A section of a paged file ends with the key that gives it so many blocks, or so many bytes of
+/// their names. With usual keys its index then takes about as long to read as a block.
+const SECTION_BLOCKS: usize = 64;
+const SECTION_NAME_BYTES: usize = 32 << 10;
+
+/// A file is full with so large an index, which is in memory until it ends.
+const INDEX_BYTES_MAX: usize = 1 << 20;
+
+/// The sections of a paged file that have ended.
+#[derive(Debug, Default)]
+struct Paging {
+    /// A section has at most so many keys.
+    keys_max: u64,
+    directory: Directory,
+    /// Their indexes, for the end of the file.
+    indexes: Vec<u8>,
+}
+
+/// A file that is being written. It counts only after it is [finished](FileWriter::finish) and
 /// named in the manifest.
 #[derive(Debug)]
-pub(in crate::store) struct RunWriter {
+pub(in crate::store) struct FileWriter {
     file: Arc<dyn File>,
     path: String,
-    entry: RunEntry,
+    entry: FileEntry,
+    paging: Option<Paging>,
+    /// How many blocks and bytes lie before the present section, and how many keys it has.
+    first_block: usize,
+    section_start: u64,
     keys: u64,
     filter: Filter,
     /// The hashes of the keys in the block. They go into the filter together.
@@ -42,7 +66,7 @@ pub(in crate::store) struct RunWriter {
     /// The cache that keeps its blocks for reads that come soon.
     cache: Option<Arc<BlockCache>>,
     may_compress: bool,
-    /// See [`Run::chains`], and the first block that begins with the last key or a later one.
+    /// See [`Section::chains`], and the first block that begins with the last key or a later one.
     chains: Vec<Range<usize>>,
     chain_start: usize,
     /// The bytes of all rows, of the live ones, and of the last one if it is live.
@@ -51,8 +75,11 @@ pub(in crate::store) struct RunWriter {
     last_bytes: u64,
 }
 
-impl RunWriter {
-    /// Begins the run of this number beside the file `owner`. Its filter has room for `keys_max`
+impl FileWriter {
+    /// A plain file is full with so many keys, whose filter takes 1 MiB.
+    pub(in crate::store) const KEYS_MAX: u64 = 800_000;
+
+    /// Begins the file of this number beside the file `owner`. Its filter has room for `keys_max`
     /// keys. With many more, it rules out no key.
     pub(in crate::store) fn create(
         disk: &dyn Disk,
@@ -66,7 +93,10 @@ impl RunWriter {
         Ok(Self {
             file: file.map_err(|error| StoreError::of_file(&path, "create the file", error))?,
             path,
-            entry: RunEntry::new(number),
+            entry: FileEntry::new(number),
+            paging: None,
+            first_block: 0,
+            section_start: 0,
             keys: 0,
             filter: Filter::for_keys(keys_max),
             hashes: Vec::new(),
@@ -84,7 +114,7 @@ impl RunWriter {
         })
     }
 
-    /// Keeps the blocks of the run in memory as if they had been read. The merged blocks were in
+    /// Keeps the blocks of the file in memory as if they had been read. The merged blocks were in
     /// use, and would otherwise have to be read again.
     pub(in crate::store) fn keep_in(mut self, cache: &Arc<BlockCache>) -> Self {
         self.cache = Some(Arc::clone(cache));
@@ -98,6 +128,32 @@ impl RunWriter {
             may_compress: compression::is_allowed(disk),
             ..self
         }
+    }
+
+    /// Makes it a paged file, with at most so many keys in a section.
+    pub(in crate::store) fn paged(self, keys_max: u64) -> Self {
+        Self {
+            paging: Some(Paging {
+                keys_max,
+                ..Paging::default()
+            }),
+            filter: Filter::for_keys(keys_max),
+            ..self
+        }
+    }
+
+    /// Whether it has so many bytes, or as large an index as a file should have.
+    #[inline]
+    pub(in crate::store) fn is_full(&self, bytes_max: u64) -> bool {
+        let ended = self.paging.as_ref().map_or(0, |paging| paging.indexes.len());
+        self.offset() + self.block.bytes() as u64 >= bytes_max
+            || ended + self.index.names.len() >= INDEX_BYTES_MAX
+            || self.keys >= Self::KEYS_MAX
+    }
+
+    /// Where the next block begins.
+    fn offset(&self) -> u64 {
+        self.entry.data_bytes + self.buffer.len() as u64
     }
 
     /// Adds a row of another run.
@@ -121,6 +177,9 @@ impl RunWriter {
         };
         if !covers {
             self.end_chain()?;
+            if self.paging.as_ref().is_some_and(|paging| self.is_section_full(paging)) {
+                self.end_section()?;
+            }
             self.keys += 1;
             self.hashes.push(hash_of(key));
         } else if let Some(cache) = &self.cache
@@ -128,7 +187,7 @@ impl RunWriter {
             && self.chain_start < self.index.lengths.len()
         {
             // The last block has only covered versions, which hardly any read asks for.
-            cache.remove((self.entry.number, self.index.lengths.len() - 1));
+            cache.remove((self.entry.number, self.first_block + self.index.lengths.len() - 1));
         }
         let hlc = timestamp_of(at).hlc;
         if covers || value.is_none() {
@@ -161,8 +220,60 @@ impl RunWriter {
         Ok(())
     }
 
-    pub(in crate::store) fn number(&self) -> u64 {
-        self.entry.number
+    fn is_section_full(&self, paging: &Paging) -> bool {
+        self.index.lengths.len() >= SECTION_BLOCKS
+            || self.index.names.len() >= SECTION_NAME_BYTES
+            || self.keys >= paging.keys_max
+    }
+
+    /// Ends the last block of a section, and adds its index to the buffer. Returns the index, and
+    /// where it begins there.
+    fn write_index(&mut self) -> Result<(Index, usize), StoreError> {
+        if !self.block.is_empty() {
+            self.end_block()?;
+        }
+        self.filter.shrink_to(self.keys);
+        let index = Index {
+            filter: self.filter.bytes().to_vec(),
+            last: self.last.clone(),
+            ..std::mem::take(&mut self.index)
+        };
+        let start = self.buffer.len();
+        codec::encode_plain(&index, &mut self.buffer);
+        Ok((index, start))
+    }
+
+    #[cold]
+    fn end_section(&mut self) -> Result<(), StoreError> {
+        let (index, start) = self.write_index()?;
+        let Paging {
+            keys_max,
+            directory,
+            indexes,
+        } = self.paging.as_mut().expect("only paged files have several");
+        let (first, stored) = (index.key(0), &self.buffer[start..]);
+        if directory.sections.is_empty() {
+            directory.first = Key::new(first);
+        } else {
+            let pairs = first.iter().zip(directory.last.as_bytes());
+            let common = pairs.take_while(|(one, other)| one == other).count();
+            directory.separators.extend(&first[..=common]);
+        }
+        self.first_block += index.lengths.len();
+        directory.last = Key::new(cut(&index.last).0);
+        directory.table_sizes.join(&index.table_sizes());
+        directory.sections.push(SectionEntry {
+            separator_end: directory.separators.len() as u32,
+            blocks_end: self.first_block as u32,
+            data: self.section_start..self.entry.data_bytes + start as u64,
+            index: indexes.len() as u32..(indexes.len() + stored.len()) as u32,
+            index_sum: xxh3_64(stored),
+            newest: index.newest.iter().copied().max().unwrap_or_default(),
+        });
+        indexes.extend(stored);
+        self.filter = Filter::for_keys(*keys_max);
+        (self.section_start, self.keys, self.chain_start) = (self.offset(), 0, 0);
+        Ok(())
     }
 
     /// Gives the versions of the last key their blocks to themselves, if they fill more than one.
@@ -187,7 +298,7 @@ impl RunWriter {
         if let Some(cache) = &self.cache
             && !cut(&self.last).0.starts_with(TRANSIENT_PREFIX)
         {
-            let place = (self.entry.number, self.index.lengths.len());
+            let place = (self.entry.number, self.first_block + self.index.lengths.len());
             cache.insert(place, Block::built(cache.buffer(block.len()), block, rows));
         }
         if self.may_compress && codec::table_in(cut(&self.last).0).is_some() {
@@ -215,30 +326,43 @@ impl RunWriter {
         Ok(())
     }
 
-    /// Ends the run. It is then durable, except for its name. Returns `None` if it has no rows.
-    pub(in crate::store) fn finish(mut self, cache: &Arc<BlockCache>) -> Result<Option<Run>, StoreError> {
+    /// Ends the file. It is then durable, except for its name. Returns `None` if it has no rows.
+    pub(in crate::store) fn finish(mut self, cache: &Arc<BlockCache>) -> Result<Option<RunFile>, StoreError> {
         if self.entry.rows == 0 {
             return Ok(None);
         }
         self.end_chain()?;
-        if !self.block.is_empty() {
-            self.end_block()?;
+        // One small section is not worth a directory.
+        if self.paging.is_some() && (self.first_block > 0 || self.index.lengths.len() > SECTION_BLOCKS) {
+            self.end_section()?;
         }
-        self.filter.shrink_to(self.keys);
-        self.index.filter = self.filter.bytes().to_vec();
-        self.index.last = std::mem::take(&mut self.last);
-        let start = self.buffer.len();
-        codec::encode_plain(&self.index, &mut self.buffer);
-        let index = &self.buffer[start..];
-        self.entry.index_bytes = index.len() as u64;
-        self.entry.index_sum = xxh3_64(index);
+        let (index, start) = match self.paging.take().filter(|_| self.first_block > 0) {
+            Some(Paging {
+                mut directory, indexes, ..
+            }) => {
+                self.entry.index_bytes = indexes.len() as u64;
+                self.buffer.extend(indexes);
+                let start = self.buffer.len();
+                codec::encode_plain(&directory, &mut self.buffer);
+                directory.sections.shrink_to_fit();
+                directory.separators.shrink_to_fit();
+                (FileIndex::Paged(directory, (self.buffer.len() - start) as u64), start)
+            }
+            None => {
+                let (index, start) = self.write_index()?;
+                let mut section = Section::new(index, 0, 0).expect("its filter was made here");
+                section.chains = std::mem::take(&mut self.chains);
+                (FileIndex::Plain(Arc::new(section)), start)
+            }
+        };
+        self.entry.index_bytes += (self.buffer.len() - start) as u64;
+        self.entry.index_sum = xxh3_64(&self.buffer[start..]);
         self.write_buffer()?;
         self.entry.data_bytes -= self.entry.index_bytes;
-        let mut run = Run::new(self.entry, self.path, self.file, self.index, Arc::clone(cache));
-        run.chains = self.chains;
-        run.live_bytes =
-            (u128::from(run.entry().data_bytes) * u128::from(self.live_bytes) / u128::from(self.row_bytes)) as u64;
-        Ok(Some(run))
+        let mut file = RunFile::new(self.entry, self.path, self.file, index, Arc::clone(cache));
+        file.live_bytes =
+            (u128::from(self.entry.data_bytes) * u128::from(self.live_bytes) / u128::from(self.row_bytes)) as u64;
+        Ok(Some(file))
     }
 }
 
@@ -254,7 +378,7 @@ mod tests {
     fn the_cache_gets_the_newest_versions_of_hot_keys_and_not_their_history() {
         for bytes in [BLOCK_BYTES / 10, BLOCK_BYTES * 2] {
             let (cache, mut name) = (Arc::new(BlockCache::new(64 << 20)), RowName::default());
-            let mut writer = RunWriter::create(&SimulatedDisk::new(1), "versions", 1, 3)
+            let mut writer = FileWriter::create(&SimulatedDisk::new(1), "versions", 1, 3)
                 .unwrap()
                 .keep_in(&cache);
             for key in [b"a", b"b", b"c"] {
@@ -264,14 +388,14 @@ mod tests {
             }
             let run = writer.finish(&cache).unwrap().unwrap();
             let cached = Vec::from_iter((0..300).filter(|block| cache.peek((1, *block)).is_some()));
-            assert_eq!(cached, [0, 1, 2].map(|key| run.chains[key].end - 1));
+            assert_eq!(cached, [0, 1, 2].map(|key| run.section(0).unwrap().chains[key].end - 1));
         }
     }
 
     #[test]
     fn transient_rows_are_neither_cached_nor_counted_as_live() {
         let (cache, mut name) = (Arc::new(BlockCache::new(64 << 20)), RowName::default());
-        let mut writer = RunWriter::create(&SimulatedDisk::new(1), "versions", 1, 101)
+        let mut writer = FileWriter::create(&SimulatedDisk::new(1), "versions", 1, 101)
             .unwrap()
             .keep_in(&cache);
         let transient = (0..100).map(|row| [TRANSIENT_PREFIX, &[row]].concat());
@@ -282,7 +406,7 @@ mod tests {
         }
         let run = writer.finish(&cache).unwrap().unwrap();
         assert_eq!(run.live_bytes / BLOCK_BYTES as u64, 1);
-        (0..=100).for_each(|block| drop(run.block(block).unwrap()));
+        (0..=100).for_each(|block| drop(run.block(&run.section(0).unwrap(), block, None).unwrap()));
         assert_eq!(
             Vec::from_iter((0..=100).filter(|block| cache.peek((1, *block)).is_some())),
             [0, 1, 100]

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::super::StoreError;
 use super::super::chain::Version;
-use super::super::runs::{Reading, Rows, Run, bounds_of};
+use super::super::runs::{Part, Reading, Rows, Run, bounds_of};
 use crate::encoding::{Decode, Encode};
 use crate::key::{Direction, Key, KeyRange};
 use crate::time::{Hlc, Timestamp};
@@ -25,7 +25,7 @@ pub(super) struct Erasure {
     /// The bound of the flush that wrote it. Once the oldest snapshot has passed that, no layer in
     /// memory has rows that it hides, and no snapshot needs them.
     pub(super) flushed: Hlc,
-    /// Set from then on: runs with at least this number have none of these rows.
+    /// Set from then on: files with at least this number have none of these rows.
     pub(super) clean_from: Option<u64>,
 }
 
@@ -45,13 +45,20 @@ impl Erasure {
         written < self.at && self.range.start().as_bytes() <= key && is_before_end
     }
 
-    /// The place of the oldest of these runs that may have rows which it hides.
-    pub(super) fn last_unclean(&self, runs: &[Arc<Run>]) -> Result<Option<usize>, StoreError> {
-        for (place, run) in runs.iter().enumerate().rev() {
-            let is_clean = self.clean_from.is_some_and(|from| run.entry().number >= from);
-            let rows = || Rows::new(&runs[place..=place], &bounds_of(&self.range), Reading::Streamed);
-            if !is_clean && rows()?.peek().is_some() {
-                return Ok(Some(place));
+    /// The oldest of these runs that may have rows which it hides, and a part with such rows.
+    pub(super) fn last_unclean<'a>(&self, runs: &'a [Arc<Run>]) -> Result<Option<(&'a Run, &'a Part)>, StoreError> {
+        for run in runs.iter().rev() {
+            let is_clean = |part: &&Part| self.clean_from.is_some_and(|from| part.number() >= from);
+            for part in run.parts_within(&self.range).iter().filter(|part| !is_clean(part)) {
+                let keys = self
+                    .range
+                    .within(&KeyRange::new(part.first.clone(), part.last().next()));
+                if Rows::new(std::slice::from_ref(run), &bounds_of(&keys), Reading::Streamed)?
+                    .peek()
+                    .is_some()
+                {
+                    return Ok(Some((run, part)));
+                }
             }
         }
         Ok(None)
@@ -59,7 +66,7 @@ impl Erasure {
 }
 
 /// Forgets the erasures that hide nothing any more, and lets merges apply those that no snapshot
-/// from `oldest` on can see behind. `next_number` is that of the next run.
+/// from `oldest` on can see behind. `next_number` is that of the next file.
 ///
 /// An erasure outlives the flush that made it due, because that flush's layer may stay in memory.
 pub(super) fn settle(

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::super::runs::RowName;
+use super::super::runs::{RowName, Run};
 use super::super::{OutcomeTable, StoreError};
 use super::arena::Borrowed;
 use super::erasure::Erasure;
@@ -119,7 +119,7 @@ impl Flush {
             discarded,
             afterwards,
         } = self;
-        discarded.retire();
+        drop(discarded);
         let mut retained = match frozen.covered {
             Covered::Retained { above } => Some(Packed::above(above)),
             Covered::Written => None,
@@ -164,7 +164,15 @@ fn write_versions(
         return Ok(0);
     }
     let is_first = writing.next.versions.is_empty();
-    let mut run = writing.begin_versions(layer.keys() as u64)?;
+    let (mut file, mut parts) = (writing.begin_versions(layer.keys() as u64)?, Vec::new());
+    // The last run is the best guess at which tables are large in this one.
+    let (last_run, stored) = (
+        writing.next.versions.get(..1).unwrap_or_default(),
+        writing.next.stored_bytes(),
+    );
+    let geometry = writing.geometry.filter(|one| layer.bytes() >= one.kept_bytes(stored));
+    let cuts = geometry.map_or_else(Vec::new, |geometry| geometry.cuts(last_run, stored));
+    let mut cuts = &cuts[..];
     let (mut written, mut name, mut versions) = (0, RowName::default(), Vec::new());
     let oldest = if retained.is_some() {
         frozen.oldest
@@ -172,6 +180,15 @@ fn write_versions(
         frozen.state.oldest
     };
     for (key, chain) in layer.chains_from(None, oldest) {
+        if let Some(geometry) = &geometry
+            && (file.is_full(geometry.file_bytes) || cuts.first().is_some_and(|cut| cut.as_bytes() <= key))
+        {
+            cuts = &cuts[cuts.partition_point(|cut| cut.as_bytes() <= key)..];
+            if written > 0 {
+                parts.extend(writing.end_file(file)?);
+                file = writing.begin_versions(layer.keys() as u64)?;
+            }
+        }
         versions.extend(chain);
         versions.reverse();
         if let Some(retained) = retained.as_mut().filter(|_| versions.len() > 1) {
@@ -182,11 +199,12 @@ fn write_versions(
         // no older rows below the first run.
         let is_void = |(at, value): &Borrowed<'_>| is_first && at.hlc <= frozen.oldest && value.is_none();
         for (at, value) in versions.drain(..).skip_while(is_void) {
-            run.add(name.of(key, at), value)?;
+            file.add(name.of(key, at), value)?;
             written += 1;
         }
     }
-    if let Some(run) = writing.end_run(run)? {
+    parts.extend(writing.end_file(file)?);
+    if let Some(run) = Run::new(parts, false) {
         writing.next.versions.insert(0, run);
     }
     Ok(written)
@@ -203,15 +221,14 @@ fn write_outcomes(writing: &mut Writing<'_>, outcomes: &OutcomeTable) -> Result<
     let present_ms = writing.next.state.evaluated.plus(CLOCKS_DIFFER).unix_millis();
     let ahead = TransactionId::from_parts(present_ms, [u8::MAX; 10]);
     let is_ahead = outcomes.highest() > Some(ahead);
-    let mut run = writing.begin_run(if is_ahead { count } else { 0 })?;
+    let mut run = writing.begin_file(if is_ahead { count } else { 0 })?;
     let (mut value, mut name) = (Vec::new(), RowName::default());
     for (id, ended) in outcomes.behind(None) {
         let settled = Settled { id, ended };
         settled.write_value(&mut value);
         run.add(name.of(&outcome_key(settled.id), settled.ended.effective), Some(&value))?;
     }
-    if let Some(run) = writing.end_run(run)? {
-        run.set_aside();
+    if let Some(run) = writing.end_outcomes(run)? {
         writing.next.outcomes.insert(0, run);
     }
     Ok(count)
@@ -223,6 +240,9 @@ fn expire_outcomes(writing: &mut Writing<'_>) -> u64 {
     let end_ms = evaluated_ms.saturating_sub(OUTCOME_WINDOW.as_millis() as u64);
     // An id begins with its 48 bits of milliseconds.
     let end = (u128::from(end_ms) << 80).to_be_bytes();
-    let expired = writing.next.outcomes.extract_if(.., |run| run.keys().1 < &end[..]);
-    expired.take(EXPIRED_AT_ONCE).map(|run| run.entry().rows).sum()
+    let expired = writing
+        .next
+        .outcomes
+        .extract_if(.., |run| run.last().as_bytes() < &end[..]);
+    expired.take(EXPIRED_AT_ONCE).map(|run| run.totals.rows).sum()
 }

@@ -4,11 +4,11 @@
 //! So some rows of each run are sampled by their bytes, and looked up in the runs that come later.
 //! The samples live in memory, and are drawn again after a restart. Tests: `tests/store/space.rs`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::super::StoreError;
-use super::super::runs::{Probe, Run, sample};
+use super::super::runs::{Part, Probe, Run, Totals, sample};
 use super::erasure::Erasure;
 use crate::key::Key;
 use crate::time::{Hlc, Timestamp};
@@ -19,12 +19,12 @@ pub(super) const SAMPLES: u64 = 64;
 /// Smaller runs are not sampled. They are soon merged with their neighbours.
 pub(super) const SAMPLED_FROM_BYTES: u64 = 256 << 10;
 
-/// The samples of all runs, by their numbers.
+/// The samples of all runs.
 #[derive(Debug, Default)]
 pub(super) struct Garbage {
-    samples: BTreeMap<u64, Vec<Sample>>,
+    samples: BTreeMap<Totals, Vec<Sample>>,
     /// The runs in which all samples have been looked up.
-    known: Vec<u64>,
+    known: Vec<Totals>,
 }
 
 #[derive(Debug)]
@@ -32,27 +32,34 @@ struct Sample {
     key: Key,
     at: Timestamp,
     is_deletion: bool,
-    /// For a deletion: the number of an older run that has the key.
+    /// For a deletion: the number of an older file that has the key.
     hides: Option<u64>,
     /// No snapshot from this one on needs the row.
     dead_from: Hlc,
 }
 
 impl Garbage {
-    /// Brings the samples up to date with these runs, the newest first.
-    pub(super) fn survey(&mut self, runs: &[Arc<Run>], erasures: &[Erasure]) -> Result<(), StoreError> {
-        let numbers: Vec<u64> = runs.iter().map(|run| run.entry().number).collect();
-        self.samples.retain(|number, _| numbers.contains(number));
+    /// Brings the samples up to date with these runs, the newest first. It draws none from a run
+    /// that `is_changing`.
+    pub(super) fn survey(
+        &mut self,
+        runs: &[Arc<Run>],
+        erasures: &[Erasure],
+        is_changing: impl Fn(usize) -> bool,
+    ) -> Result<(), StoreError> {
+        let numbers = BTreeSet::from_iter(runs.iter().flat_map(|run| run.parts()).map(Part::number));
+        self.samples.retain(|of, _| runs.iter().any(|run| run.totals == *of));
         let newest = Timestamp::last_at(Hlc::MAX);
         for (place, run) in runs.iter().enumerate() {
-            if run.entry().data_bytes < SAMPLED_FROM_BYTES {
+            if run.totals.data_bytes < SAMPLED_FROM_BYTES {
                 continue;
             }
-            let (mut samples, is_new) = match self.samples.remove(&numbers[place]) {
+            let (mut samples, is_new) = match self.samples.remove(&run.totals) {
                 Some(samples) => (samples, false),
+                None if is_changing(place) => continue,
                 None => (Sample::draw(run)?, true),
             };
-            let is_unknown = |run: &&Arc<Run>| is_new || !self.known.contains(&run.entry().number);
+            let is_unknown = |run: &&Arc<Run>| is_new || !self.known.contains(&run.totals);
             let mut newer = Probe::new(runs[..=place].iter().filter(is_unknown));
             let mut older = Probe::new(&runs[place + 1..]);
             for sample in samples.iter_mut().filter(|sample| sample.dead_from == Hlc::MAX) {
@@ -68,17 +75,22 @@ impl Garbage {
                     .chain(erased.map(|erasure| erasure.flushed))
                     .fold(Hlc::MAX, Hlc::min);
             }
-            self.samples.insert(numbers[place], samples);
+            self.samples.insert(run.totals, samples);
         }
-        self.known = numbers;
+        self.on_merged(runs);
         Ok(())
+    }
+
+    /// Notes that these runs have no rows that the last survey has not seen.
+    pub(super) fn on_merged(&mut self, runs: &[Arc<Run>]) {
+        self.known = runs.iter().map(|run| run.totals).collect();
     }
 
     /// The oldest snapshot from which on at least `dead` samples of this run are garbage.
     pub(super) fn due_from(&self, run: &Run, dead: u64) -> Option<Hlc> {
         let mut ends: Vec<Hlc> = self
             .samples
-            .get(&run.entry().number)?
+            .get(&run.totals)?
             .iter()
             .map(|sample| sample.dead_from)
             .collect();
@@ -86,11 +98,26 @@ impl Garbage {
         Some(ends[dead as usize - 1]).filter(|from| *from < Hlc::MAX)
     }
 
-    /// About how many bytes of this run a snapshot from `oldest` on needs.
-    pub(super) fn live_bytes(&self, run: &Run, oldest: Hlc) -> u64 {
-        let samples = self.samples.get(&run.entry().number).into_iter().flatten();
+    /// About how many of so many bytes of this run a snapshot from `oldest` on needs.
+    pub(super) fn live_share(&self, run: &Run, oldest: Hlc, bytes: u64) -> u64 {
+        let samples = self.samples.get(&run.totals).into_iter().flatten();
         let dead = samples.filter(|sample| sample.dead_from <= oldest).count() as u64;
-        run.entry().data_bytes / SAMPLES * (SAMPLES - dead)
+        bytes / SAMPLES * (SAMPLES - dead)
+    }
+
+    /// The files of a run that have a sample which is garbage from `oldest` on, or lie wholly
+    /// between such a sample and the next.
+    pub(super) fn files_to_sweep(&self, run: &Run, oldest: Hlc) -> BTreeSet<u64> {
+        let samples = self.samples.get(&run.totals).map_or(&[][..], Vec::as_slice);
+        let has_garbage = |part: &&Part| {
+            let start = samples.partition_point(|sample| sample.key < part.first);
+            let nearest = match samples.partition_point(|sample| sample.key <= *part.last()) {
+                end if end > start => start..end,
+                _ => start.saturating_sub(1)..samples.len().min(start + 1),
+            };
+            samples[nearest].iter().any(|sample| sample.dead_from <= oldest)
+        };
+        run.parts().iter().filter(has_garbage).map(Part::number).collect()
     }
 }
 

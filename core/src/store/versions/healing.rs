@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::super::StoreError;
 use super::super::disk::Disk;
 use super::super::disk::untouched::Untouched;
-use super::super::runs::Run;
+use super::super::runs::{Part, RunFile};
 use super::DiskVersions;
 use super::reader::Reader;
 use super::state::State;
@@ -18,42 +18,44 @@ use crate::time::Hlc;
 /// How far a scrub has come in one store.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ScrubCursor {
-    run: u64,
-    block: usize,
-    /// Runs from this number on were written after the scrub began.
+    file: u64,
+    offset: u64,
+    /// Files from this number on were written after the scrub began.
     end: Option<u64>,
+    /// The files below this number come last.
+    skipped: u64,
 }
 
 /// One step of a scrub, which needs no lock on the versions.
 pub(crate) struct ScrubStep {
     store: Arc<Store>,
     /// `None` for the manifest, which comes last.
-    run: Option<Arc<Run>>,
+    part: Option<Part>,
     cursor: ScrubCursor,
 }
 
 impl ScrubStep {
     /// Returns how many bytes it has read, and where to go on.
     pub(crate) fn take(self, bytes_max: u64) -> (u64, Option<ScrubCursor>) {
-        let Self { store, run, cursor } = self;
-        let Some(run) = run else {
+        let Self { store, part, cursor } = self;
+        let Some(part) = part else {
             return (
                 0,
                 (store.failure().is_none() && !store.scrub_manifest()).then_some(cursor),
             );
         };
-        let number = run.entry().number;
-        let first = if number == cursor.run { cursor.block } else { 0 };
-        let (bytes, next) = run.scrub((store.disk(), store.name()), first, bytes_max);
-        let (run, block) = next.map_or((number + 1, 0), |block| (number, block));
-        (bytes, Some(ScrubCursor { run, block, ..cursor }))
+        let number = part.number();
+        let first = if number == cursor.file { cursor.offset } else { 0 };
+        let (bytes, next) = part.file.scrub((store.disk(), store.name()), first, bytes_max);
+        let (file, offset) = next.map_or((number + 1, 0), |offset| (number, offset));
+        (bytes, Some(ScrubCursor { file, offset, ..cursor }))
     }
 }
 
 impl DiskVersions {
     /// Stands in for versions up to `bound` that cannot be opened. It touches no file.
     pub(crate) fn lost(disk: Arc<dyn Disk>, name: &str, bound: Hlc, why: StoreError) -> Result<Self, StoreError> {
-        let mut versions = Self::open(Arc::new(Untouched::empty(disk)), name, 0)?;
+        let mut versions = Self::open_undivided(Arc::new(Untouched::empty(disk)), name, 0)?;
         versions.evaluated = bound;
         versions.give_up(bound, why);
         Ok(versions)
@@ -121,27 +123,55 @@ impl DiskVersions {
 
     /// How many parts of the files are known to be damaged.
     pub(crate) fn flaws(&self) -> usize {
-        self.reader.runs().map(|run| run.flaws()).sum::<usize>() + usize::from(self.store.is_manifest_damaged())
+        self.reader.flawed_files().map(|file| file.flaws()).sum::<usize>()
+            + usize::from(self.store.is_manifest_damaged())
     }
 
     /// Whether a flush would replace a damaged file.
     pub(crate) fn awaits_rewrite(&self) -> bool {
-        self.store.is_manifest_damaged() || self.reader.runs().any(|run| run.awaits_rewrite())
+        self.store.is_manifest_damaged() || self.reader.flawed_files().any(|file| file.awaits_rewrite())
+    }
+
+    /// Whether a file has lost both copies of an index, so that only a snapshot can help.
+    pub(crate) fn is_beyond_patches(&self) -> bool {
+        self.reader.flawed_files().any(|file| file.is_beyond_patches())
+    }
+
+    /// A scrub that leaves about the oldest `bytes` for the end.
+    pub(crate) fn scrub_after(&self, mut bytes: u64) -> ScrubCursor {
+        let mut files = Vec::from_iter(self.reader.files());
+        files.sort_by_key(|file| file.entry().number);
+        let is_passed = |file: &&Arc<RunFile>| bytes.checked_sub(file.bytes()).map(|rest| bytes = rest).is_some();
+        let file = files
+            .into_iter()
+            .take_while(is_passed)
+            .last()
+            .map_or(0, |file| file.entry().number + 1);
+        ScrubCursor {
+            file,
+            skipped: file,
+            ..ScrubCursor::default()
+        }
     }
 
     pub(crate) fn scrub_step(&self, mut cursor: ScrubCursor) -> ScrubStep {
-        let number = |run: &&Arc<Run>| run.entry().number;
         let end = *cursor
             .end
             .get_or_insert_with(|| self.reader.numbers().last().map_or(0, |last| last + 1));
-        let run = self
-            .reader
-            .runs()
-            .filter(|run| (cursor.run..end).contains(&number(run)))
-            .min_by_key(number);
+        let parts = self.reader.runs().flat_map(|run| run.parts());
+        let part = parts
+            .filter(|part| (cursor.file..end).contains(&part.number()))
+            .min_by_key(|part| part.number());
+        if part.is_none() && cursor.skipped > 0 {
+            let end = Some(cursor.skipped);
+            return self.scrub_step(ScrubCursor {
+                end,
+                ..ScrubCursor::default()
+            });
+        }
         ScrubStep {
             store: Arc::clone(&self.store),
-            run: run.cloned(),
+            part: part.cloned(),
             cursor,
         }
     }
@@ -161,10 +191,26 @@ pub struct BlockExtent {
 
 #[cfg(any(test, feature = "planted"))]
 impl DiskVersions {
+    /// Gives new files about so many bytes, and sections of a few keys.
+    pub(crate) fn use_tiny_files(&self, bytes: u64) {
+        self.store
+            .geometry
+            .get_or_init(|| super::geometry::Geometry::tiny(bytes));
+    }
+
+    /// Forgets the rows and blocks that are kept in memory only for speed.
+    #[cfg(feature = "planted")]
+    pub(crate) fn evict(&mut self) {
+        self.hot.erase(&crate::key::KeyRange::from(crate::key::Key::default()));
+        self.store.cache.clear();
+    }
+
     pub(crate) fn extents(&self) -> Vec<BlockExtent> {
         let all = self.reader.runs().enumerate().flat_map(|(place, run)| {
             let are_outcomes = place >= self.reader.versions.len();
-            run.extents(self.store.name())
+            run.parts()
+                .iter()
+                .flat_map(|part| part.file.extents(self.store.name()))
                 .map(move |(file, offset, hole)| BlockExtent {
                     place: (file, offset),
                     are_outcomes,

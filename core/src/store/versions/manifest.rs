@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `meta` | `format` | 4 bytes, big-endian |
 //! | | `state` | [`State`], encoded |
-//! | | `versions`, `outcomes` | the [entries](RunEntry) of the runs, newest first, encoded |
+//! | | `versions`, `outcomes` | the [entries](RunEntry) of the runs, newest first, encoded; up to format 3, [those of their files](FileEntry) |
 //! | | `erasures` | the [deleted ranges](Erasure), ascending by time, encoded; absent without any |
 
 use std::io;
@@ -14,7 +14,7 @@ use redb::{Builder, Database, ReadableDatabase, TableDefinition, WriteTransactio
 
 use super::super::StoreError;
 use super::super::disk::{Disk, VerifiedBackend};
-use super::super::runs::RunEntry;
+use super::super::runs::{FileEntry, RunEntry};
 use super::erasure::Erasure;
 use super::fault::Place;
 use super::state::State;
@@ -24,7 +24,10 @@ use crate::time::Hlc;
 
 /// The format of the manifest and of the runs. A later format is refused, and the first one is
 /// [upgraded](super::upgrade). Runs of format 2 stay as they are until they are merged.
-pub(super) const FORMAT: u32 = 3;
+pub(super) const FORMAT: u32 = 4;
+
+/// The format that is written while every run is one plain file, so that 0.3.0 can read them.
+const PLAIN_FORMAT: u32 = 3;
 
 pub(super) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 
@@ -48,6 +51,14 @@ pub(super) struct Contents {
     pub(super) erasures: Vec<Erasure>,
 }
 
+impl Contents {
+    /// The files of the versions and of the outcomes, if every run is one plain file.
+    pub(super) fn as_plain(&self) -> Option<[Vec<FileEntry>; 2]> {
+        let files = |runs: &[RunEntry]| runs.iter().map(RunEntry::as_plain).collect::<Option<_>>();
+        Some([files(&self.versions)?, files(&self.outcomes)?])
+    }
+}
+
 /// What was found in a database.
 pub(super) enum Found {
     Nothing,
@@ -56,7 +67,7 @@ pub(super) enum Found {
     Contents(Contents),
 }
 
-/// A [`RunEntry`] of format 2, which does not say how new the rows are.
+/// A [`FileEntry`] of format 2, which does not say how new the rows are.
 #[derive(Decode)]
 struct EntryBefore {
     number: u64,
@@ -69,7 +80,7 @@ struct EntryBefore {
 }
 
 fn entries_before(entries: Vec<EntryBefore>) -> Vec<RunEntry> {
-    let entry = |before: EntryBefore| RunEntry {
+    let entry = |before: EntryBefore| FileEntry {
         number: before.number,
         data_bytes: before.data_bytes,
         index_bytes: before.index_bytes,
@@ -79,7 +90,7 @@ fn entries_before(entries: Vec<EntryBefore>) -> Vec<RunEntry> {
         garbage_until: before.garbage_until,
         newest: None,
     };
-    entries.into_iter().map(entry).collect()
+    entries.into_iter().map(entry).map(RunEntry::from).collect()
 }
 
 /// The database of one file.
@@ -153,11 +164,15 @@ impl Manifest {
         transaction.set_quick_repair(true);
         write(&transaction)?;
         let mut table = transaction.open_table(META).map_err(|error| place.table(error))?;
+        let (format, [versions, outcomes]) = match contents.as_plain() {
+            Some(files) => (PLAIN_FORMAT, files.each_ref().map(encoded)),
+            None => (FORMAT, [&contents.versions, &contents.outcomes].map(encoded)),
+        };
         let rows = [
-            (FORMAT_ROW, FORMAT.to_be_bytes().to_vec()),
+            (FORMAT_ROW, format.to_be_bytes().to_vec()),
             (STATE_ROW, encoded(&contents.state)),
-            (VERSIONS_ROW, encoded(&contents.versions)),
-            (OUTCOMES_ROW, encoded(&contents.outcomes)),
+            (VERSIONS_ROW, versions),
+            (OUTCOMES_ROW, outcomes),
         ];
         for (name, bytes) in rows {
             table
@@ -234,11 +249,13 @@ impl Manifest {
             let (bytes, format) = (row(name)?, u32::from_be_bytes(format));
             match format {
                 2 => decoded(&bytes, place, name).map(entries_before),
+                PLAIN_FORMAT => decoded::<Vec<FileEntry>>(&bytes, place, name)
+                    .map(|all| all.into_iter().map(RunEntry::from).collect()),
                 _ => decoded(&bytes, place, name),
             }
         };
         match u32::from_be_bytes(format) {
-            2 | FORMAT => {}
+            2..=FORMAT => {}
             1 => return Ok(Found::Tables),
             found if found > FORMAT => {
                 return Err(StoreError::Future {

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::super::StoreError;
-use super::super::runs::{FRONT, Filter, Hole, Probe, Reading, Rows, Run, bounds_of, has_holes, hash_of};
+use super::super::runs::{FRONT, Filter, Hole, Probe, Reading, Rows, Run, RunFile, bounds_of, has_holes, hash_of};
 use super::{DiskVersions, read};
 use crate::encoding::{Decode, Encode};
 use crate::id::TransactionId;
@@ -23,7 +23,7 @@ use crate::time::{Hlc, Timestamp};
 /// A page ends behind the first key with which so many bytes have been looked at.
 const PAGE_BYTES: usize = if cfg!(test) { 4 << 10 } else { 1 << 20 };
 
-/// The blocks of a run with a larger filter span so few keys that the peer may send them all.
+/// The blocks of a section with a larger filter span so few keys that the peer may send them all.
 const FILTER_BYTES_MAX: usize = 256 << 10;
 
 /// Asks for the next rows that may have been in a block.
@@ -52,7 +52,7 @@ pub(crate) struct RowsFound {
 /// One attempt at one block.
 #[derive(Debug)]
 pub(crate) struct Mending {
-    run: Arc<Run>,
+    file: Arc<RunFile>,
     hole: Hole,
     /// `None` once all pages have come.
     pub(crate) wanted: Option<RowsWanted>,
@@ -147,10 +147,11 @@ impl DiskVersions {
         let runs = [false, true]
             .into_iter()
             .flat_map(|kind| self.runs_of(kind).iter().rev().map(move |run| (kind, run)));
+        let files = runs.flat_map(|(kind, run)| run.flawed().map(move |part| (kind, &part.file)));
         let holes =
-            Vec::from_iter(runs.flat_map(|(kind, run)| run.holes().into_iter().map(move |block| (kind, run, block))));
-        let (are_outcomes, run, block) = holes[turn.checked_rem(holes.len())?];
-        let (hole, filter) = (run.hole(block), run.filter().bytes());
+            Vec::from_iter(files.flat_map(|(kind, file)| file.holes().into_iter().map(move |hole| (kind, file, hole))));
+        let (are_outcomes, file, hole) = holes[turn.checked_rem(holes.len())?].clone();
+        let filter = hole.filter().bytes();
         // The index names these rows. If the peer has collected one, no snapshot sees its value.
         let named = [&hole.first, &hole.end].into_iter().filter(|row| hole.contains(row));
         Some(Mending {
@@ -169,7 +170,7 @@ impl DiskVersions {
             rows: named.map(|row| (row.clone(), None)).collect(),
             deletions: Vec::new(),
             whole_from: Some(Hlc::ZERO),
-            run: Arc::clone(run),
+            file: Arc::clone(file),
             hole,
         })
     }
@@ -181,11 +182,14 @@ impl DiskVersions {
         };
         let (runs, keys) = (self.runs_of(wanted.are_outcomes), wanted.keys(found.next.as_ref()));
         let whole_before = mending.whole_from.take();
-        let Some(place) = runs.iter().position(|run| Arc::ptr_eq(run, &mending.run)) else {
+        let Some(place) = runs
+            .iter()
+            .position(|run| run.flawed().any(|part| Arc::ptr_eq(&part.file, &mending.file)))
+        else {
             return Ok(());
         };
         let (mut newer, older) = (Probe::new(&runs[..place]), &runs[place + 1..]);
-        let may_have = |key: &[u8]| mending.run.filter().may_have(hash_of(key));
+        let may_have = |key: &[u8]| mending.hole.filter().may_have(hash_of(key));
         // The last row of each key in the older runs, and whether it is a value.
         let (mut below, mut rows) = (BTreeMap::new(), salvaged(older, &keys)?);
         while let Some(row) = rows.peek() {
@@ -232,14 +236,14 @@ impl DiskVersions {
     /// flush may be under way, because it might keep snapshots for which the patch is wrong.
     pub(crate) fn end_mending(&mut self, mending: Mending) -> bool {
         let Mending {
-            run,
+            file,
             hole,
             mut rows,
             deletions,
             whole_from,
             ..
         } = mending;
-        let mut patch = run.patch_of(hole.block, &rows);
+        let mut patch = hole.patch_of(&rows);
         if !patch.is_exact {
             let Some(from) = whole_from.filter(|from| *from <= self.evaluated) else {
                 return false;
@@ -247,9 +251,9 @@ impl DiskVersions {
             self.collect(from);
             self.store.patched_from.fetch_max(from.bits(), Ordering::Release);
             rows.extend(deletions.into_iter().map(|row| (row, None)));
-            patch = run.patch_of(hole.block, &rows);
+            patch = hole.patch_of(&rows);
         }
-        run.install(patch);
+        file.install(patch);
         true
     }
 }

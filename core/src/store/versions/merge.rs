@@ -1,25 +1,180 @@
-//! Merges runs into one, piece by piece.
+//! One step of a merge: it writes one file from the rows that some runs have of a range of keys.
+//!
+//! The file joins the oldest of those runs, and all of them lose the keys that it covers. So what a
+//! step leaves is again a list of sorted runs, and nothing is lost if no further step follows.
 
-use std::sync::Arc;
+use std::ops::Range;
 
 use super::super::StoreError;
-use super::super::runs::{ALL, Probe, Reading, Row, RowCopy, Rows, Run, RunWriter, compare_keys};
+use super::super::runs::{FileWriter, Part, Probe, Reading, Row, RowCopy, Rows, Run, bounds_of, compare_keys};
 use super::erasure::Erasure;
+use super::writing::Writing;
+use crate::key::{Key, KeyRange};
 use crate::time::{Hlc, Timestamp};
 
-/// A merge of runs that follow each other into one run.
+/// A step that finds mostly garbage ends once it has read as much as so many files have.
+const FILES_READ_MAX: u64 = 4;
+
+/// The work of a step.
 #[derive(Debug)]
-pub(super) struct Merge {
-    /// The numbers of the runs.
-    inputs: Vec<u64>,
-    rows: Rows,
-    output: Output,
+pub(super) struct Step {
+    /// The positions of the runs.
+    pub(super) runs: Range<usize>,
+    /// It takes the first of these keys. No part may have keys on both sides of their start.
+    keys: KeyRange,
+    /// It does not end before this key, so that it always gets on.
+    passes: Key,
+    /// Whether to leave out rows that newer runs cover, and deletions of keys that no older run
+    /// has. That costs a look-up for each key.
+    pub(super) is_sweep: bool,
 }
 
-/// The merged run.
+impl Step {
+    pub(super) fn new(runs: Range<usize>, keys: KeyRange) -> Self {
+        Self {
+            runs,
+            passes: keys.start().clone(),
+            keys,
+            is_sweep: false,
+        }
+    }
+}
+
+impl Writing<'_> {
+    /// Moves the files of these runs that need no rewriting into the oldest one. Returns the step
+    /// that comes next, unless that has ended the merge.
+    pub(super) fn step_of_merge(&mut self, runs: Range<usize>) -> Option<Step> {
+        let Some(geometry) = self.geometry else {
+            return Some(Step::new(runs, KeyRange::from(Key::default())));
+        };
+        let (inputs, kept_bytes) = (
+            self.next.versions[runs.clone()].to_vec(),
+            geometry.kept_bytes(self.next.stored_bytes()),
+        );
+        let is_kept = |part: &Part| {
+            let keys = KeyRange::new(part.first.clone(), part.last().next());
+            part.bytes() >= kept_bytes && inputs.iter().flat_map(|run| run.parts_within(&keys)).nth(1).is_none()
+        };
+        let mut lists = Vec::from_iter(inputs.iter().map(|run| run.parts().to_vec()));
+        let (oldest, newer) = lists.split_last_mut().expect("a merge has runs");
+        for parts in &mut *newer {
+            oldest.extend(parts.extract_if(.., |part| is_kept(part)));
+        }
+        oldest.sort_by(|one, other| one.first.cmp(&other.first));
+        let lowest = newer.iter().filter_map(|parts| Some(&parts.first()?.first)).min();
+        let keys = lowest.map(|lowest| {
+            let from = &oldest[oldest.partition_point(|part| part.last() < lowest)..];
+            let start = from.first().map_or(lowest, |part| lowest.min(&part.first)).clone();
+            match from.iter().find(|part| is_kept(part)) {
+                Some(kept) => KeyRange::new(start, kept.first.clone()),
+                None => KeyRange::from(start),
+            }
+        });
+        let runs = self.replace_runs(runs, lists);
+        Some(self.fitted(Step::new(runs, keys?)))
+    }
+
+    /// The step that writes a part of the run at this position again.
+    pub(super) fn step_of_part(&self, run: usize, part: &Part) -> Step {
+        self.fitted(Step::new(
+            run..run + 1,
+            KeyRange::new(part.first.clone(), part.last().next()),
+        ))
+    }
+
+    /// Ends a step at the next cut, and lets it take a small file before its keys along.
+    fn fitted(&self, mut step: Step) -> Step {
+        let Some(geometry) = self.geometry else { return step };
+        let (runs, stored) = (&self.next.versions[step.runs.clone()], self.next.stored_bytes());
+        let (cuts, parts) = (geometry.cuts(runs, stored), runs[runs.len() - 1].parts());
+        let (earlier, later) = cuts.split_at(cuts.partition_point(|cut| *cut <= step.passes));
+        let small = parts.iter().rfind(|part| part.first < step.passes).filter(|part| {
+            part.bytes() < geometry.kept_bytes(stored) && earlier.last() <= Some(&part.first) && part.file.flaws() == 0
+        });
+        let start = small.map_or(&step.passes, |part| &part.first).clone();
+        step.keys = match later.first().into_iter().chain(step.keys.end()).min() {
+            Some(end) => KeyRange::new(start, end.clone()),
+            None => KeyRange::from(start),
+        };
+        step
+    }
+
+    /// Takes a step, and leaves out the rows that no snapshot from `oldest` on needs. Returns the
+    /// first key that it has not taken. After an error nothing has changed.
+    pub(super) fn take_step(&mut self, step: &Step, oldest: Hlc) -> Result<Option<Key>, StoreError> {
+        let all = self.next.versions.clone();
+        let (newer, inputs, older) = (&all[..step.runs.start], &all[step.runs.clone()], &all[step.runs.end..]);
+        let writer = self.begin_versions(inputs.iter().map(|run| run.totals.rows).sum())?;
+        let due = self.next.erasures.iter().filter(|erasure| erasure.clean_from.is_some());
+        let mut output = Output {
+            writer,
+            is_oldest: older.is_empty(),
+            base: RowCopy::default(),
+            erasures: due.cloned().collect(),
+            others: step.is_sweep.then(|| (Probe::new(newer), Probe::new(older))),
+        };
+        let mut rows = Rows::new(inputs, &bounds_of(&step.keys), Reading::Streamed)?;
+        let (mut read, mut bytes, mut last_key) = (0, 0, None::<Key>);
+        while let Some(row) = rows.peek() {
+            match (&last_key, &self.geometry) {
+                (Some(last), _) if last.as_bytes() != row.key() => break,
+                (None, Some(one))
+                    if bytes / FILES_READ_MAX >= one.file_bytes || output.writer.is_full(one.file_bytes) =>
+                {
+                    last_key = Some(Key::new(row.key())).filter(|key| *key >= step.passes);
+                }
+                _ => {}
+            }
+            (read, bytes) = (read + 1, bytes + row.bytes());
+            output.add(row, oldest)?;
+            rows.advance()?;
+        }
+        output.write_base(oldest)?;
+        let written = self.end_file(output.writer)?;
+        self.left_out += read - written.as_ref().map_or(0, |part| part.file.entry().rows);
+        self.merged_bytes += bytes;
+
+        let next = rows.peek().map(|row| Key::new(row.key())).or(step.keys.end().cloned());
+        let rest_of = |part: &Part| {
+            if part.last() < step.keys.start() {
+                return Some(part.clone());
+            }
+            assert!(part.first >= *step.keys.start(), "a step begins within a part");
+            let next = next.as_ref().filter(|next| *next <= part.last())?.max(&part.first);
+            Some(Part {
+                first: rows.next_key_in(part.number()).map_or_else(|| next.clone(), Key::new),
+                ..part.clone()
+            })
+        };
+        let mut lists = Vec::from_iter(
+            inputs
+                .iter()
+                .map(|run| Vec::from_iter(run.parts().iter().filter_map(rest_of))),
+        );
+        if let Some((parts, written)) = lists.last_mut().zip(written) {
+            parts.insert(parts.partition_point(|part| part.first < written.first), written);
+        }
+        self.replace_runs(step.runs.clone(), lists);
+        Ok(next)
+    }
+
+    /// Gives runs that are being merged these parts. Returns the positions of those that have any.
+    fn replace_runs(&mut self, runs: Range<usize>, mut lists: Vec<Vec<Part>>) -> Range<usize> {
+        lists.retain(|parts| !parts.is_empty());
+        let (count, goes_on) = (lists.len(), self.next.versions[runs.end - 1].joins_older);
+        let new = lists
+            .into_iter()
+            .zip(1..)
+            .filter_map(|(parts, nth)| Run::new(parts, nth < count || goes_on));
+        self.next.versions.splice(runs.clone(), new);
+        runs.start..runs.start + count
+    }
+}
+
+/// The file that a step writes.
 #[derive(Debug)]
 struct Output {
-    writer: RunWriter,
+    writer: FileWriter,
     /// Whether there is no older run, so that a deletion has nothing to hide.
     is_oldest: bool,
     /// The newest row so far of its key at or below the oldest snapshot. It is written unless a
@@ -29,67 +184,6 @@ struct Output {
     erasures: Vec<Erasure>,
     /// The newer and the older runs, if rows are looked up there to find more garbage.
     others: Option<(Probe, Probe)>,
-}
-
-impl Merge {
-    pub(super) fn new(
-        runs: &[Arc<Run>],
-        is_oldest: bool,
-        erasures: &[Erasure],
-        writer: RunWriter,
-    ) -> Result<Self, StoreError> {
-        let due = erasures.iter().filter(|erasure| erasure.clean_from.is_some());
-        Ok(Self {
-            inputs: runs.iter().map(|run| run.entry().number).collect(),
-            rows: Rows::new(runs, &ALL, Reading::Streamed)?,
-            output: Output {
-                writer,
-                is_oldest,
-                base: RowCopy::default(),
-                erasures: due.cloned().collect(),
-                others: None,
-            },
-        })
-    }
-
-    /// Also leaves out rows that one of the `newer` runs covers, and deletions of keys that none of
-    /// the `older` ones has. That costs a look-up for each key.
-    pub(super) fn sweeping(mut self, newer: &[Arc<Run>], older: &[Arc<Run>]) -> Self {
-        self.output.others = Some((Probe::new(newer), Probe::new(older)));
-        self
-    }
-
-    /// Whether it merges the run of this number.
-    pub(super) fn has(&self, number: u64) -> bool {
-        self.inputs.contains(&number)
-    }
-
-    /// Whether the merged run has this number.
-    pub(super) fn writes(&self, number: u64) -> bool {
-        self.output.writer.number() == number
-    }
-
-    /// Processes about `bytes_max` bytes of rows, and leaves out covered ones. Returns whether all
-    /// rows are done. `oldest` is the oldest snapshot that may be read, which never goes back. Rows
-    /// that are covered there are left out.
-    pub(super) fn advance(&mut self, oldest: Hlc, bytes_max: u64) -> Result<bool, StoreError> {
-        let mut bytes = 0;
-        while bytes < bytes_max {
-            let Some(row) = self.rows.peek() else {
-                self.output.write_base(oldest)?;
-                return Ok(true);
-            };
-            bytes += row.bytes();
-            self.output.add(row, oldest)?;
-            self.rows.advance()?;
-        }
-        Ok(false)
-    }
-
-    /// Returns the writer of the merged run, once all rows are processed.
-    pub(super) fn finish(self) -> RunWriter {
-        self.output.writer
-    }
 }
 
 impl Output {

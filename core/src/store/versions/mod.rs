@@ -14,6 +14,7 @@ mod erasure;
 mod fault;
 mod flush;
 mod garbage;
+mod geometry;
 pub(crate) mod healing;
 mod hot;
 mod layer;
@@ -29,9 +30,13 @@ mod retained;
 mod snapshot;
 mod state;
 mod store;
+#[cfg(test)]
+mod tests;
 mod upgrade;
+mod upkeep;
 mod writing;
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use super::disk::Disk;
@@ -122,6 +127,22 @@ impl DiskVersions {
     /// The medium fails or is full, or the versions are damaged, in use, or of a later format.
     /// Nothing was changed, except that new versions may have been begun.
     pub fn open(disk: Arc<dyn Disk>, name: &str, cache_bytes: usize) -> Result<Self, StoreError> {
+        Self::open_undivided(disk, name, cache_bytes).inspect(Self::allow_dividing)
+    }
+
+    /// Lets runs have several files and paged ones from now on, which 0.3.0 cannot read.
+    pub(crate) fn allow_dividing(&self) {
+        self.store.may_divide.store(true, Ordering::Relaxed);
+    }
+
+    /// Has these new versions divide their runs whenever `other` may.
+    pub(crate) fn divide_like(&mut self, other: &Self) {
+        let store = Arc::get_mut(&mut self.store).expect("they were just opened");
+        (store.may_divide, store.geometry) = (Arc::clone(&other.store.may_divide), other.store.geometry.clone());
+    }
+
+    /// Opens versions that stay readable for 0.3.0, if they still are.
+    pub(crate) fn open_undivided(disk: Arc<dyn Disk>, name: &str, cache_bytes: usize) -> Result<Self, StoreError> {
         let store = Store::open(disk, name, cache_bytes)?;
         let reader = store.reader();
         let mut versions = Self {
@@ -237,7 +258,7 @@ impl DiskVersions {
 
     /// The bytes of the versions on disk.
     pub fn stored_bytes(&self) -> u64 {
-        self.reader.sizes().sum()
+        self.reader.stored_bytes()
     }
 
     /// Whether a flush would merge runs on disk, or remove files that are no longer needed. A flush
@@ -253,7 +274,7 @@ impl DiskVersions {
 
     /// How much data is on disk.
     pub fn extent(&self) -> Extent {
-        let rows = |runs: &[Arc<Run>]| runs.iter().map(|run| run.entry().rows).sum();
+        let rows = |runs: &[Arc<Run>]| runs.iter().map(|run| run.totals.rows).sum();
         Extent {
             rows: rows(&self.reader.versions),
             outcomes: rows(&self.reader.outcomes),
@@ -422,12 +443,7 @@ impl DiskVersions {
         erased: Option<Timestamp>,
         scan: (&KeyRange, Timestamp, Direction),
     ) -> impl Iterator<Item = Result<Slot, StoreError>> + use<'_> {
-        let is_later = |run: &&Arc<Run>| {
-            run.entry()
-                .newest
-                .zip(erased)
-                .is_none_or(|(newest, erased)| newest >= erased.hlc)
-        };
+        let is_later = |run: &&Arc<Run>| erased.is_none_or(|erased| run.totals.newest >= erased.hlc);
         let runs: Vec<_> = self.reader.versions.iter().filter(is_later).cloned().collect();
         let (slots, failure) = match self.slots(&runs, scan) {
             Ok(slots) => (Some(slots), None),
@@ -483,7 +499,10 @@ impl History for DiskVersions {
     }
 
     fn failure(&self) -> Option<StoreError> {
-        self.store.failure().or(self.miss.get()).cloned()
+        match self.store.failure().or(self.miss.get()) {
+            None => hurry::has_given_up().then(hurry::given_up),
+            failure => failure.cloned(),
+        }
     }
 
     fn evaluated(&self) -> Hlc {
@@ -523,7 +542,7 @@ impl Versions for DiskVersions {
         }
         self.catalog.get(key).unwrap_or_else(|| {
             let found = self.search(key, at);
-            if self.failure().is_none() && !hurry::has_given_up() {
+            if self.failure().is_none() {
                 self.catalog.keep(key, found.clone());
             }
             found
@@ -616,7 +635,7 @@ impl Versions for DiskVersions {
     fn table_sizes(&self) -> TableSizes {
         let mut sizes = TableSizes::default();
         for run in self.reader.versions.iter() {
-            sizes.join(run.table_sizes());
+            sizes.join(&run.table_sizes);
         }
         sizes
     }

@@ -13,7 +13,7 @@
 
 use std::ops::Range;
 
-use super::super::runs::RunEntry;
+use super::super::runs::Totals;
 use crate::time::Hlc;
 
 /// Fewer runs than this are not worth a merge.
@@ -42,10 +42,11 @@ impl Load {
 /// Returns the runs for the next merge, if there are any.
 ///
 /// `runs` are all runs, newest first. `is_busy` says whether a run is being merged. `oldest` is the
-/// oldest snapshot that may be read. The runs have at most `bytes_max` bytes together.
+/// oldest snapshot that may be read. A step may need the space of the largest file of each run, and
+/// these have at most `bytes_max` bytes together.
 pub(super) fn next_merge(
-    runs: &[RunEntry],
-    is_busy: impl Fn(&RunEntry) -> bool,
+    runs: &[Totals],
+    is_busy: impl Fn(&Totals) -> bool,
     (oldest, bytes_max): (Hlc, u64),
     load: Load,
 ) -> Option<Range<usize>> {
@@ -62,13 +63,13 @@ pub(super) fn next_merge(
 }
 
 /// Whether a run has covered rows or deletions, and no snapshot from `oldest` on needs any of them.
-pub(super) fn has_garbage(run: &RunEntry, oldest: Hlc) -> bool {
+pub(super) fn has_garbage(run: &Totals, oldest: Hlc) -> bool {
     run.garbage > 0 && run.garbage_until <= oldest
 }
 
 /// The oldest snapshot from which on there is something to merge, if nothing else is written.
 /// `None` if there is nothing.
-pub(super) fn due_from(runs: &[RunEntry], bytes_max: u64) -> Option<Hlc> {
+pub(super) fn due_from(runs: &[Totals], bytes_max: u64) -> Option<Hlc> {
     match next_merge(runs, |_| false, (Hlc::ZERO, bytes_max), Load::Quiet) {
         Some(_) => Some(Hlc::ZERO),
         None => garbage_due_from(runs, bytes_max, Load::Quiet),
@@ -76,21 +77,21 @@ pub(super) fn due_from(runs: &[RunEntry], bytes_max: u64) -> Option<Hlc> {
 }
 
 /// The end of the runs from `first` on of which none is much larger than all newer ones among them.
-fn end_of(runs: &[RunEntry], first: usize, bytes_max: u64, is_busy: &impl Fn(&RunEntry) -> bool) -> usize {
+fn end_of(runs: &[Totals], first: usize, bytes_max: u64, is_busy: &impl Fn(&Totals) -> bool) -> usize {
     let (mut bytes, mut written) = (0, 0);
-    let fits = |run: &&RunEntry| {
+    let fits = |run: &&Totals| {
         let own = run.data_bytes.max(BYTES_MIN);
         let is_of_a_size = bytes == 0 || own <= bytes + bytes / 4;
         bytes += own;
-        written += run.data_bytes;
+        written += run.largest_file;
         is_of_a_size && written <= bytes_max && !is_busy(run)
     };
     first + runs[first..].iter().take_while(fits).count()
 }
 
 /// The oldest snapshot from which on enough rows are useless.
-fn garbage_due_from(runs: &[RunEntry], bytes_max: u64, load: Load) -> Option<Hlc> {
-    if runs.iter().map(|run| run.data_bytes).sum::<u64>() > bytes_max {
+fn garbage_due_from(runs: &[Totals], bytes_max: u64, load: Load) -> Option<Hlc> {
+    if runs.iter().map(|run| run.largest_file).sum::<u64>() > bytes_max {
         return None;
     }
     let rows: u64 = runs.iter().map(|run| run.rows).sum();
@@ -110,11 +111,12 @@ mod tests {
 
     const FLUSH_BYTES: u64 = 50 << 20;
 
-    fn run(number: u64, data_bytes: u64) -> RunEntry {
-        RunEntry {
+    fn run(number: u64, data_bytes: u64) -> Totals {
+        Totals {
+            number,
             data_bytes,
             rows: data_bytes / 100,
-            ..RunEntry::new(number)
+            ..Totals::default()
         }
     }
 
@@ -153,7 +155,7 @@ mod tests {
     #[test]
     fn rows_of_no_use_are_merged_with_all_that_is_older_once_nobody_can_read_them() {
         let until = Hlc::from_bits(100);
-        let deletions = RunEntry {
+        let deletions = Totals {
             garbage: 1_000,
             garbage_until: until,
             rows: 1_000,
@@ -177,7 +179,7 @@ mod tests {
             None,
             "it is being merged"
         );
-        let few = RunEntry {
+        let few = Totals {
             garbage: 3,
             ..deletions
         };

@@ -67,7 +67,7 @@ impl<'a> Slots<'a> {
         layers.retain_mut(|layer| layer.peek().is_some());
         let mut on_disk = Vec::new();
         for run in runs {
-            on_disk.extend(Some(KeyCursor::new(run, range, direction)?).filter(|cursor| cursor.key().is_some()));
+            on_disk.extend(KeyCursor::new(run, range, direction)?);
         }
         Ok(Self {
             layers,

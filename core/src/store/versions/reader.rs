@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use super::super::Space;
 use super::super::disk::Disk;
-use super::super::runs::Run;
+use super::super::runs::{Run, RunFile};
 use super::erasure::Erasure;
 use super::manifest::Contents;
 use super::state::State;
@@ -31,7 +31,7 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) fn contents(&self) -> Contents {
-        let entries = |runs: &[Arc<Run>]| runs.iter().map(|run| *run.entry()).collect();
+        let entries = |runs: &[Arc<Run>]| runs.iter().map(|run| run.entry()).collect();
         Contents {
             state: self.state.clone(),
             versions: entries(&self.versions),
@@ -48,7 +48,7 @@ impl Reader {
     /// none for nearly every id that is evaluated.
     pub(super) fn outcomes_from(&self, key: &[u8]) -> &[Arc<Run>] {
         let upto = self.outcomes_upto.get_or_init(|| {
-            let mut upto: Vec<Key> = self.outcomes.iter().map(|run| Key::new(run.keys().1)).collect();
+            let mut upto: Vec<Key> = self.outcomes.iter().map(|run| run.last().clone()).collect();
             for older in (1..upto.len()).rev() {
                 upto[older - 1] = Ord::max(&upto[older - 1], &upto[older]).clone();
             }
@@ -57,34 +57,49 @@ impl Reader {
         &self.outcomes[..upto.iter().take_while(|upto| upto.as_bytes() >= key).count()]
     }
 
-    pub(super) fn numbers(&self) -> BTreeSet<u64> {
-        self.runs().map(|run| run.entry().number).collect()
+    pub(super) fn files(&self) -> impl Iterator<Item = &Arc<RunFile>> {
+        self.runs().flat_map(|run| run.parts()).map(|part| &part.file)
     }
 
-    /// Whether it has a run that the next reader does not have.
+    pub(super) fn flawed_files(&self) -> impl Iterator<Item = &Arc<RunFile>> {
+        self.runs().flat_map(|run| run.flawed()).map(|part| &part.file)
+    }
+
+    pub(super) fn numbers(&self) -> BTreeSet<u64> {
+        self.files().map(|file| file.entry().number).collect()
+    }
+
+    /// Whether it has a file that the next reader does not have.
     pub(super) fn is_outdated_by(&self, next: &Self) -> bool {
         !self.numbers().is_subset(&next.numbers())
     }
 
-    /// The bytes of each run of versions.
-    pub(super) fn sizes(&self) -> impl Iterator<Item = u64> + Clone {
-        self.versions
-            .iter()
-            .map(|run| run.entry().data_bytes + run.entry().index_bytes)
+    /// The bytes of the files of versions.
+    pub(super) fn stored_bytes(&self) -> u64 {
+        self.versions.iter().map(|run| run.totals.stored_bytes).sum()
     }
 
     /// About how many of them belong to the newest version of a key in its run.
     pub(super) fn live_bytes(&self) -> u64 {
-        self.versions.iter().map(|run| run.live_bytes).sum()
+        self.versions.iter().map(|run| run.totals.live_bytes).sum()
     }
 
     /// The space on `disk`, if it tells. `unflushed` is what the next flush adds.
     pub(super) fn space(&self, disk: &dyn Disk, unflushed: u64) -> Option<Space> {
-        Some(Space::new(disk.free_bytes()?, self.sizes(), unflushed))
+        let largest = self.versions.iter().map(|run| run.totals.largest_file).max();
+        Some(Space::new(
+            disk.free_bytes()?,
+            (self.stored_bytes(), largest.unwrap_or(0)),
+            unflushed,
+        ))
     }
 
-    /// About how much memory the indexes of the runs take.
-    pub(super) fn index_bytes(&self) -> u64 {
-        self.runs().map(|run| run.entry().index_bytes / 2 * 3).sum()
+    /// About how much memory the indexes take that are always there, and how much the others would.
+    pub(super) fn index_bytes(&self) -> (u64, u64) {
+        let paged = self.files().filter(|file| file.directory_bytes().is_some());
+        (
+            self.files().map(|file| file.resident_bytes()).sum(),
+            paged.map(|file| file.entry().index_bytes / 2 * 3).sum(),
+        )
     }
 }

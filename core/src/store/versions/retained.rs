@@ -13,7 +13,6 @@ use std::sync::Arc;
 use super::layer::Layer;
 use super::packed::Packed;
 use super::reader::Reader;
-use crate::store::runs::Run;
 use crate::time::{Hlc, Timestamp};
 
 /// What even the smallest database may keep, if its budget allows.
@@ -54,22 +53,6 @@ pub(super) struct Discarded {
     packed: Vec<Packed>,
     /// When the last reader of a run is dropped, the file of the run is gone.
     readers: Vec<Arc<Reader>>,
-}
-
-impl Discarded {
-    /// Drops everything. Large files of obsolete runs are given back piece by piece.
-    pub(super) fn retire(self) {
-        let Self {
-            layers,
-            packed,
-            readers,
-        } = self;
-        drop((layers, packed));
-        for reader in readers.into_iter().filter_map(Arc::into_inner) {
-            let runs = reader.versions.into_iter().chain(reader.outcomes);
-            runs.filter_map(Arc::into_inner).for_each(Run::retire);
-        }
-    }
 }
 
 impl RetainedLayers {

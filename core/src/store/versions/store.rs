@@ -8,13 +8,17 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use super::super::StoreError;
 use super::super::disk::Disk;
 use super::super::disk::untouched::Untouched;
-use super::super::runs::{BlockCache, Run, RunEntry};
+use super::super::runs::{BlockCache, Run, RunEntry, RunFile};
 use super::garbage::SAMPLED_FROM_BYTES;
+use super::geometry::Geometry;
 use super::layer::Layer;
 use super::manifest::{Contents, Found, Manifest};
+use super::merge::Step;
 use super::reader::Reader;
-use super::writing::{Merges, Writing};
+use super::upkeep::{Upkeep, merges_in};
+use super::writing::{FILES_OPEN_MAX, Writing};
 use super::{plan, upgrade};
+use crate::key::{Key, KeyRange};
 use crate::names::tracing;
 use crate::time::Hlc;
 
@@ -22,7 +26,7 @@ use crate::time::Hlc;
 pub(super) struct Store {
     disk: Arc<dyn Disk>,
     name: String,
-    cache: Arc<BlockCache>,
+    pub(super) cache: Arc<BlockCache>,
     files: Mutex<Files>,
     is_replaced: AtomicBool,
     failure: OnceLock<StoreError>,
@@ -30,13 +34,17 @@ pub(super) struct Store {
     is_manifest_damaged: AtomicBool,
     /// The bits of the oldest snapshot for which all patches are right.
     pub(super) patched_from: AtomicU64,
+    /// Whether a run may be more than one plain file, which 0.3.0 cannot read.
+    pub(super) may_divide: Arc<AtomicBool>,
+    /// Set by tests and simulators.
+    pub(super) geometry: OnceLock<Geometry>,
 }
 
 /// The state that only flushes change.
 struct Files {
     manifest: Manifest,
     reader: Arc<Reader>,
-    merges: Merges,
+    upkeep: Upkeep,
     next_number: u64,
 }
 
@@ -55,21 +63,31 @@ impl Store {
             }
             Found::Tables => {
                 // These files are left from an upgrade that a crash has interrupted.
-                Run::remove_others(&*disk, name, |_| false)?;
+                RunFile::remove_others(&*disk, name, |_| false)?;
                 upgrade::from_tables(&manifest, &*disk, name, &cache)?
             }
         };
-        let open = |entry: &RunEntry| Run::open(&*disk, name, *entry, &cache).map(Arc::new);
-        let open_aside = |entry| open(entry).inspect(|run| run.set_aside());
+        let may_divide = Arc::new(AtomicBool::new(contents.as_plain().is_none()));
+        let open = |entries: &[RunEntry], mut open_max: usize| {
+            let mut opened = |file: &RunFile| match open_max {
+                0 => file.set_aside(),
+                _ => open_max -= 1,
+            };
+            let runs = entries
+                .iter()
+                .map(|entry| Run::open((&*disk, name), entry, &cache, &mut opened));
+            runs.filter_map(Result::transpose).collect::<Result<Vec<_>, _>>()
+        };
+        let versions = open(&contents.versions, FILES_OPEN_MAX)?;
+        let totals = Vec::from_iter(versions.iter().map(|run| run.totals));
         // Only a flush finds out how much of a large run is garbage.
-        let is_sampled = contents.versions.iter().any(|run| run.data_bytes >= SAMPLED_FROM_BYTES);
+        let is_sampled = totals.iter().any(|run| run.data_bytes >= SAMPLED_FROM_BYTES);
+        let is_due = is_sampled || merges_in(&versions).next().is_some();
         let reader = Reader {
             file: format!("{}/{name}", disk.path()),
-            versions: contents.versions.iter().map(open).collect::<Result<_, _>>()?,
-            outcomes: contents.outcomes.iter().map(open_aside).collect::<Result<_, _>>()?,
-            merge_from: is_sampled
-                .then_some(Hlc::ZERO)
-                .or(plan::due_from(&contents.versions, u64::MAX)),
+            versions,
+            outcomes: open(&contents.outcomes, 0)?,
+            merge_from: is_due.then_some(Hlc::ZERO).or(plan::due_from(&totals, u64::MAX)),
             erasures: contents.erasures,
             state: contents.state,
             outcomes_upto: OnceLock::new(),
@@ -79,7 +97,7 @@ impl Store {
             manifest,
             next_number: reader.numbers().last().map_or(0, |last| last + 1),
             reader: Arc::new(reader),
-            merges: Merges::default(),
+            upkeep: Upkeep::default(),
         };
         files.remove_strays(&*disk, name)?;
         Ok(Arc::new(Self {
@@ -90,6 +108,8 @@ impl Store {
             failure: OnceLock::new(),
             is_manifest_damaged: AtomicBool::new(false),
             patched_from: AtomicU64::new(0),
+            may_divide,
+            geometry: OnceLock::new(),
             disk,
         }))
     }
@@ -152,7 +172,7 @@ impl Store {
     pub(super) fn close(&self, why: StoreError, left: Arc<Reader>) {
         self.fail(why);
         let mut files = self.files();
-        (files.reader, files.merges) = (left, Merges::default());
+        (files.reader, files.upkeep) = (left, Upkeep::default());
     }
 
     /// Whether runs were read since the last flush began.
@@ -203,10 +223,18 @@ impl Store {
         let Files {
             manifest,
             reader,
-            merges,
+            upkeep,
             next_number,
         } = &mut *files;
+        let usual = || Geometry::new(self.cache.bytes(), reader.space(&*self.disk, 0));
+        let geometry = self
+            .may_divide
+            .load(Ordering::Relaxed)
+            .then(|| self.geometry.get().copied().unwrap_or_else(usual));
         let mut writing = Writing {
+            geometry,
+            merged_bytes: 0,
+            left_out: 0,
             disk: &*self.disk,
             name: &self.name,
             cache: &self.cache,
@@ -222,12 +250,12 @@ impl Store {
             next_number,
         };
         let result = write(&mut writing).and_then(|written| {
-            let left_out = writing.merge_if_there_is_room(merges, (oldest, layer.bytes()))?;
+            writing.merge_if_there_is_room(upkeep, (oldest, layer.bytes()))?;
             self.disk
                 .sync()
                 .map_err(|error| StoreError::of_medium(&*self.disk, &self.name, "sync the directory of", error))?;
             self.commit(manifest, &writing.next.contents())?;
-            Ok((written, left_out))
+            Ok((written, writing.left_out))
         });
         let next = writing.next;
         match &result {
@@ -235,14 +263,10 @@ impl Store {
                 let before = std::mem::replace(&mut files.reader, Arc::new(next));
                 self.cache.share_with(files.reader.index_bytes());
                 let kept = files.reader.numbers();
-                let is_obsolete = |run: &&Arc<Run>| !kept.contains(&run.entry().number);
-                before.runs().filter(is_obsolete).for_each(|run| run.set_obsolete());
+                let obsolete = before.files().filter(|file| !kept.contains(&file.entry().number));
+                obsolete.for_each(|file| file.set_obsolete());
             }
-            Err(StoreError::Full { .. }) => {
-                drop(next);
-                // The files of merges take space that other writes may need more.
-                files.merges.begun.clear();
-            }
+            Err(StoreError::Full { .. }) => drop(next),
             Err(error) => {
                 // It is not known which manifest is durable, so the files of both stay.
                 self.fail(error.clone());
@@ -275,11 +299,10 @@ impl Store {
         self.write((oldest, &Layer::default()), |writing| {
             writing.next.state = state;
             writing.settle_erasures(oldest)?;
-            let all = 0..writing.next.versions.len();
-            if !all.is_empty() {
-                let mut merge = writing.begin_merge(all.clone())?;
-                while !merge.advance(oldest, u64::MAX)? {}
-                writing.end_merge(all, merge)?;
+            let mut next = Some(Key::default());
+            while let Some(start) = next.filter(|_| !writing.next.versions.is_empty()) {
+                let step = Step::new(0..writing.next.versions.len(), KeyRange::from(start));
+                next = writing.take_step(&step, oldest)?;
             }
             Ok(())
         })?;
@@ -297,9 +320,8 @@ impl Files {
     /// Removes the files of runs that no later flush needs. A file that is still being read is gone
     /// once its readers are dropped.
     fn remove_strays(&self, disk: &dyn Disk, name: &str) -> Result<(), StoreError> {
-        let is_merging = |number| self.merges.begun.iter().any(|merge| merge.writes(number));
         let kept = self.reader.numbers();
-        Run::remove_others(disk, name, |number| kept.contains(&number) || is_merging(number))
+        RunFile::remove_others(disk, name, |number| kept.contains(&number))
     }
 }
 
@@ -316,5 +338,5 @@ impl Debug for Store {
 pub(super) fn remove(disk: &dyn Disk, name: &str) -> Result<(), StoreError> {
     // The manifest is removed first, because runs alone have no meaning.
     Manifest::remove(disk, name)?;
-    Run::remove_others(disk, name, |_| false)
+    RunFile::remove_others(disk, name, |_| false)
 }

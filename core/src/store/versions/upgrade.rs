@@ -6,7 +6,7 @@ use redb::{ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefiniti
 
 use super::super::StoreError;
 use super::super::disk::Disk;
-use super::super::runs::{BlockCache, RowName, Run, RunWriter, order_of_names, split_timestamp};
+use super::super::runs::{BlockCache, FileWriter, RowName, RunFile, order_of_names, split_timestamp};
 use super::manifest::{Contents, Manifest};
 use super::state::outcome_key;
 use crate::id::TransactionId;
@@ -74,7 +74,7 @@ pub(super) fn from_tables(
         rows,
         "upgrading the stored versions to the current format"
     );
-    let mut versions = RunWriter::create(disk, name, 0, rows)?;
+    let mut versions = FileWriter::create(disk, name, 0, rows)?;
     for row in table.iter().map_err(|error| place.storage(&"any", error))? {
         let (name, content) = row.map_err(|error| place.storage(&"any", error))?;
         let value = match content.value() {
@@ -88,7 +88,7 @@ pub(super) fn from_tables(
     let place = manifest.place("outcomes", "read");
     let table = transaction.open_table(OUTCOMES).map_err(|error| place.table(error))?;
     let rows = table.len().map_err(|error| place.storage(&"any", error))?;
-    let mut outcomes = RunWriter::create(disk, name, 1, rows)?;
+    let mut outcomes = FileWriter::create(disk, name, 1, rows)?;
     let mut row_name = RowName::default();
     for row in table.iter().map_err(|error| place.storage(&"any", error))? {
         let (id, content) = row.map_err(|error| place.storage(&"any", error))?;
@@ -100,7 +100,7 @@ pub(super) fn from_tables(
         outcomes.add(row_name.of(&outcome_key(id), effective), Some(&value))?;
     }
 
-    let entry = |run: Option<Run>| run.map(|run| *run.entry()).into_iter().collect();
+    let entry = |file: Option<RunFile>| file.map(|file| (*file.entry()).into()).into_iter().collect();
     let contents = Contents {
         state: manifest.state_of_tables()?,
         versions: entry(versions.finish(cache)?),

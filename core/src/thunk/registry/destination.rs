@@ -8,7 +8,7 @@ use crate::key::{Direction, Key, KeyRange, Value};
 use crate::record::Rules;
 use crate::thunk::access::Access;
 use crate::thunk::invocation::Invocation;
-use crate::thunk::unwind::catch;
+use crate::thunk::unwind::{catch, stop};
 use crate::thunk::view::{Portion, View};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Footprint, ThunkId, Versioned};
@@ -16,8 +16,10 @@ use crate::transaction::{Footprint, ThunkId, Versioned};
 pub(crate) enum Destination {
     /// The hash of the first partition that it names.
     Partition(u64),
-    /// The least key that it declares, or else the first that it touches, which depends on no data.
-    Key(Key),
+    /// The least key that it declares.
+    Declared(Key),
+    /// The first key that it touches, which depends on no data.
+    Touched(Key),
 }
 
 impl Registry {
@@ -40,7 +42,7 @@ impl Registry {
             let is_own = !thunk.name.starts_with(RESERVED_PREFIX);
             let Footprint { reads, ranges, writes } = is_own.then(|| self.own_footprint(thunk, arguments))?.ok()?;
             let least = writes.first().or(reads.first()).or(ranges.first().map(KeyRange::start));
-            return least.cloned().map(Destination::Key);
+            return least.cloned().map(Destination::Declared);
         }
         if let Some(hash) = self.partitions(called).first() {
             return Some(Destination::Partition(*hash));
@@ -62,19 +64,18 @@ impl Registry {
         if cfg!(panic = "unwind") {
             self.run_code(&**code, &invocation, Access::Noted(Footprint::new()), &probe);
         }
-        probe.0.into_inner().map(Destination::Key)
+        probe.0.into_inner().map(Destination::Touched)
     }
 }
 
-/// Stops a thunk at its first access. It unwinds, which no panic hook reports, because a thunk
-/// might unwrap an error.
+/// Stops a thunk at its first access.
 #[derive(Default)]
 struct Probe(OnceCell<Key>);
 
 impl Probe {
     fn stop(&self, key: &Key) -> ! {
         self.0.get_or_init(|| key.clone());
-        std::panic::resume_unwind(Box::new(()))
+        stop()
     }
 }
 

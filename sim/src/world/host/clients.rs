@@ -13,6 +13,7 @@ use plimsoll::time::Timestamp;
 use plimsoll::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_core::internal::client::{PageRequest, Paged, PartialRead};
 use plimsoll_core::internal::engine::{Call, Done, Input, Question, Relayed, RunReader};
+use plimsoll_core::internal::groups::first_partition;
 use plimsoll_workload::trial::Thread;
 
 use super::super::caller::Caller;
@@ -74,10 +75,12 @@ impl Running {
         Ok(match body {
             RequestBody::Submit { id, thunk, arguments } => Call::Submit {
                 ticket: self.gate.enter()?,
+                partition: None,
                 transaction: admit(id, thunk, arguments)?,
             },
             RequestBody::Resolve { id, target } => Call::Submit {
                 ticket: self.gate.enter()?,
+                partition: None,
                 transaction: client::resolve(id, target),
             },
             RequestBody::Find { mode, thunk, arguments } => {
@@ -181,6 +184,12 @@ impl Host {
                     outside.respond(time_us, client, ClientResponse { call, body });
                     caller = Caller::Answered;
                 }
+            }
+            Call::Submit {
+                transaction, partition, ..
+            } if outside.relays.is_some() => {
+                let layout = self.storage.layout();
+                *partition = layout.and_then(|layout| first_partition(layout, running.engine.registry(), transaction));
             }
             _ => {}
         }

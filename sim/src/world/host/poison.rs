@@ -38,7 +38,11 @@ impl Host {
             transaction.footprint = keys.into_iter().fold(Footprint::new(), Footprint::write).read("poison");
         }
         let ticket = running.gate.enter().ok()?;
-        let call = Call::Submit { transaction, ticket };
+        let call = Call::Submit {
+            transaction,
+            ticket,
+            partition: None,
+        };
         self.step(
             time_us,
             outside.prices.call,

@@ -58,7 +58,11 @@ impl Host {
             let id = TransactionId::from_parts(now.wall.unix_millis(), random);
             let transaction = client::admit_wrapped(registry, id, &thunk, &arguments).ok()??;
             let ticket = running.gate.enter().ok()?;
-            Some(Call::Submit { transaction, ticket })
+            Some(Call::Submit {
+                transaction,
+                ticket,
+                partition: None,
+            })
         };
         let chore = keeper.upkeep.next(rollout.active.as_deref(), |_| false);
         keeper.is_declaring = matches!(chore, Chore::Declare(..));

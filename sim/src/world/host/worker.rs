@@ -39,6 +39,7 @@ pub(super) struct Desk {
     /// The transaction that blocks the worker because it takes long, and the work that waits for
     /// it. Empty if there is none.
     pub(super) held_up: VecDeque<Work>,
+    pub(super) disk_threads: Option<super::cold::DiskThreads>,
     pub(super) done: Vec<Done<Caller>>,
 }
 
@@ -211,6 +212,7 @@ impl Host {
 
     /// Lets the worker or the reader do a task.
     fn do_now(&mut self, time_us: u64, task: Task, outside: &mut Outside) {
+        self.stir_caches(outside);
         let Some(running) = &mut self.running else {
             return;
         };
@@ -280,6 +282,7 @@ impl Host {
                 let at_us = self.executor.work(0);
                 self.work_at(at_us, Task::Question(question), outside);
             }
+            Done::Cold(question) => self.ask_cold(question, outside),
             Done::Dump(dump) => self.dump = Some(dump.text),
         }
     }

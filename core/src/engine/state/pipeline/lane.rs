@@ -30,6 +30,9 @@ const PLANNED_AT_ONCE: usize = 64;
 /// How often records are added at most for one look of the engine, which has more to do.
 const PLANS_AT_ONCE: usize = 16;
 
+/// How far prefetching goes ahead of the worker, so that its blocks are still cached in their turn.
+const PREFETCHED_MAX: usize = 256;
+
 /// How many records a helper leaves to the worker before the one that it speculates. With none, the
 /// worker would come to that record at once and wait for it.
 const LEFT_TO_WORKER: usize = 3;
@@ -74,6 +77,8 @@ pub(super) struct Lane {
     pub(super) generation: u64,
     /// The records that were added to the schedule last, until a task takes them along.
     pub(super) unfetched: Vec<Arc<Record>>,
+    /// The last record that was taken for prefetching.
+    pub(super) prefetched: Option<Timestamp>,
     /// The outcomes above the replica's bound that are applied, each with its price.
     pub(super) settled: Vec<(Settlement, u64)>,
     /// Those from before their turn that the engine has not been told.
@@ -170,6 +175,16 @@ impl Lane {
         };
         let free = self.unplanned().filter(is_free).take(PLANNED_AT_ONCE);
         free.filter(is_alone).take(LEFT_TO_WORKER + 1).last()
+    }
+
+    /// The next record to prefetch. The worker reads for the first one itself, and announces
+    /// declared keys.
+    pub(super) fn next_to_prefetch(&self) -> Option<&Stamped> {
+        let finds_keys =
+            |transaction: &Transaction| Wrapped::is_open(transaction) || !transaction.footprint.ranges.is_empty();
+        let is_new = |(at, record): &&Stamped| Some(*at) > self.prefetched && finds_keys(&record.transaction);
+        let mut near = self.behind(|at| Some(at) < self.next).take(PREFETCHED_MAX).skip(1);
+        near.find(is_new).filter(|_| self.halt != Some(Halt::Stopped))
     }
 
     /// Whether there may be a record for a helper.

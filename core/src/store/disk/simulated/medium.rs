@@ -74,6 +74,8 @@ pub(super) struct Medium {
     pub(super) stop_at: Option<u64>,
     pub(super) capacity: Option<u64>,
     pub(super) tells_space: bool,
+    pub(super) is_cold: bool,
+    pub(super) is_next_read_spoilt: bool,
     pub(super) rates: FaultRates,
     /// Faults for the next operation of their kind, in this order.
     pub(super) next_faults: Vec<Fault>,
@@ -89,6 +91,8 @@ impl Medium {
         Self {
             starts: 0,
             is_stopped: false,
+            is_cold: false,
+            is_next_read_spoilt: false,
             files: BTreeMap::new(),
             names: BTreeMap::new(),
             durable_names: BTreeMap::new(),
@@ -295,11 +299,21 @@ impl Medium {
     }
 
     pub(super) fn read(&mut self, id: FileId, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        if std::mem::take(&mut self.is_next_read_spoilt) {
+            return Err(io::Error::from_raw_os_error(crate::store::disk::EIO));
+        }
         if self.meets(Target::Read).is_some() {
             self.happens(Fault::SnapshotError.name(), 1);
             return Err(io::Error::other("simulated: the file cannot be read"));
         }
         self.file(id).seen.read(offset, buffer)
+    }
+
+    pub(super) fn read_at_once(&mut self, id: FileId, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        match self.is_cold && !self.random.next_u64().is_multiple_of(4) {
+            true => Err(io::ErrorKind::WouldBlock.into()),
+            false => self.read(id, offset, buffer),
+        }
     }
 
     /// Records the moment, and stops the machine if that is planned here.

@@ -57,6 +57,9 @@ fn play(seed: u64) -> usize {
     for store in &mut stores {
         store.tolerate(&Arc::default());
         store.retain(below(2) << 20);
+        if seed >= 20 {
+            store.use_tiny_files(2_000 << below(4));
+        }
     }
     let (mut model, keys, mut mended) = (MemoryVersions::default(), 4 << below(7), 0);
     for time in 1..=60 {
@@ -103,6 +106,9 @@ fn play(seed: u64) -> usize {
         }
         compare(own, &model, seed);
         flush(own);
+        while own.awaits_rewrite() {
+            flush(own);
+        }
         compare(
             &DiskVersions::open(Arc::new(disks[0].fork()), "v", 0).unwrap(),
             &model,
@@ -114,5 +120,5 @@ fn play(seed: u64) -> usize {
 
 #[test]
 fn a_mended_store_shows_what_was_written() {
-    assert!((0..20).map(play).sum::<usize>() > 200);
+    assert!((0..32).map(play).sum::<usize>() > 300);
 }

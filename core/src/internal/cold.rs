@@ -1,0 +1,36 @@
+//! What a shell needs for reads that have to wait for the disk.
+
+pub use crate::engine::{ColdRead, DiskJob, use_disk_threads};
+use crate::engine::{LocalReader, Page};
+use crate::query::{Query, ReadMode};
+pub use crate::store::hurry::{Waiter, tell_of_waits};
+
+/// Like [`LocalReader::read`], but it never waits for the disk.
+#[inline]
+pub fn read_here(reader: &LocalReader, mode: ReadMode, query: &Query) -> Option<Result<Page, ColdRead>> {
+    reader.read_from_memory(mode, query)
+}
+
+/// Has most reads of this disk wait.
+#[cfg(feature = "planted")]
+pub fn make_cold(disk: &crate::store::disk::SimulatedDisk) {
+    disk.make_cold();
+}
+
+/// Sets whether the next read meets a bad sector. Returns whether that was still to come.
+#[cfg(feature = "planted")]
+pub fn spoil_next_read(disk: &crate::store::disk::SimulatedDisk, is_spoilt: bool) -> bool {
+    disk.spoil_next_read(is_spoilt)
+}
+
+/// Empties the caches of a worker's stores, and gives their new files about so many bytes.
+#[cfg(feature = "planted")]
+pub fn starve(worker: &crate::engine::Worker<crate::replica::DiskState>, file_bytes: u64) {
+    let root = worker.shared();
+    for group in Vec::from_iter(worker.states().map(|(group, _)| group)) {
+        let own = root.group(group);
+        let mut state = own.as_ref().unwrap_or(&root).write();
+        state.versions().use_tiny_files(file_bytes);
+        state.versions_mut().evict();
+    }
+}

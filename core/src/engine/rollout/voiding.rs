@@ -43,6 +43,9 @@ pub(crate) struct Voids {
     is_proposing: bool,
     backoff: Duration,
     paused_until: Monotonic,
+    /// When a proposal for an earlier record than this node's was last under way. Members consent
+    /// only to the earliest, so two groups that go on proposing together would both fail.
+    preceded_at: Option<Monotonic>,
 }
 
 impl Voids {
@@ -108,7 +111,17 @@ impl Voids {
                 .iter()
                 .filter(|member| **member < cx.id() && cx.hears(**member, now.monotonic))
                 .count();
-            let due_at = wanted.since.max(self.paused_until).plus(STAGGER * rank as u32);
+            if cx.root.may_skip().is_some_and(|asked| asked < voiding.to_skip()) {
+                self.preceded_at = Some(now.monotonic);
+            }
+            let yielded = self
+                .preceded_at
+                .map_or(wanted.since, |at| at.plus(self.backoff + 2 * STAGGER));
+            let due_at = wanted
+                .since
+                .max(self.paused_until)
+                .max(yielded)
+                .plus(STAGGER * rank as u32);
             if due_at <= now.monotonic && !self.is_proposing && cx.root.may_skip().is_none() {
                 tracing::info!(node = %cx.id(), ?voiding, "voiding transactions that never ran, and whose build is gone");
                 return Some(self.propose(cx, voiding.to_skip(), now.monotonic));

@@ -338,36 +338,36 @@ try{const url=new URL(base,page);if(/^https?:$/.test(url.protocol)&&!url.usernam
 /\/+$/,"")}catch{}throw new TypeError(`"${node}" is not a node's address; give one like http://127.0\
 .0.1:7480`)}function unknown(id,cause){const reason=`the outcome of ${id} is unknown; resend it unde\
 r this id, or resolve it: ${cause.message}`;return new Unknown(cause.status,{outcome:"unknown",id,reason})}
-var Misdated=class extends Failed{};var Plimsoll=class{nodes;headers;deadlineMs;#racer=new Racer;#doubts=new Set;#clock=new Clock;#subscriptions=new Subscriptions(
+var Misdated=class extends Failed{};var Plimsoll=class{nodes;headers;deadlineMs;#racer=new Racer;#doubts=new Set;#clock=new Clock;#asksForIds=false;#subscriptions=new Subscriptions(
 {fetch:(url,init)=>this.#request(url,init),race:(attempt,closed)=>this.#race(attempt,closed),leave:node=>{
 this.#leave(node)},failure:cause=>this.#failure(cause)});constructor(nodes,{token,deadlineMs=1e4}={}){
 if(typeof nodes==="string"||nodes.length===0){throw new TypeError('give an array of at least one nod\
 e, like ["http://127.0.0.1:7480"]')}if(token&&/[^ -~]/.test(token.trim())){throw new TypeError("the \
 token contains a line break or another invalid character")}this.nodes=[...nodes].map(node=>baseOf(String(
 node)));this.headers=token?{Authorization:"Bearer "+token.trim()}:{};this.deadlineMs=deadlineMs}async call(thunk,args,id){
-const path="/v1/call/"+encodeURIComponent(thunk);return(await this.#submit("POST",path,stringify2(args),
-id)).output}async operations(operations,id){const{output}=await this.#submit("POST","/v1/txn",stringify2(
-{operations}),id);return output}async put(key,value,id){const bytes=toBytes(key);const body=isHex2(value)||
-value instanceof Uint8Array?new Uint8Array(toBytes(value)):value;if(bytes.length>0)return(await this.#submit(
-"PUT",keyPath(bytes),body,id)).timestamp;const operations=[{put:{key:bytes,value:body}}];return(await this.#submit(
-"POST","/v1/txn",stringify2({operations}),id)).timestamp}async delete(key,id){const bytes=toBytes(key);
-if(bytes.length===0)return(await this.operations([{delete:{key}}],id))[0]===true;return(await this.#submit(
-"DELETE",keyPath(bytes),void 0,id)).removed===true}async get(key,mode="strict"){const bytes=toBytes(
-key);if(bytes.length===0){const[entry]=(await this.#page({to:"00",mode})).entries;return entry?toBytes(
-entry.value):null}const path=`${keyPath(bytes)}&mode=${encodeURIComponent(mode)}`;return this.#race(
-async(node,signal)=>{const response=await this.#request(node+path,{signal});if(response.ok)return new Uint8Array(
-await response.arrayBuffer());const failed=await failureOf(response);const isOfNode=response.headers.
-has("plimsoll-at")||response.type==="cors";if(response.status===404&&isOfNode)return null;throw failed})}async*scan(prefix,how="\
-strict"){const query=typeof how==="string"?{prefix:hex(toBytes(prefix??"")),mode:how}:rowsQuery(prefix,
-how);const part=(typed,raw)=>raw===void 0?typed:toBytes(raw);for(;;){const page=await this.#page(query);
-for(const entry of page.entries)yield[part(entry.key,entry.raw_key),part(entry.value,entry.raw_value)];
-if(page.next===null)return;query.after=page.next;query.mode="at:"+page.at}}watch(prefix="",after,{signal}={}){
-return closable(signal,closed=>this.#changes(prefix,after,closed))}async query(name,args,mode="stric\
-t"){const path=`${queryPath(name,args)}&mode=${encodeURIComponent(mode)}`;try{return(await this.#fetch(
-"GET",path,"output")).output}catch(error){const isAborted=error instanceof Failed&&error.answer.outcome===
-"aborted";throw isAborted?new Aborted(error.status,error.answer):error}}live(name,args,{signal}={}){
-const outputs=closable(signal,closed=>this.#subscriptions.outputs(name,args,this.deadlineMs,closed));
-return outputs}subscribe(name,args,listener,{signal}={}){if(typeof listener!=="function")throw new TypeError(
+const path="/v1/call/"+encodeURIComponent(thunk);const body=stringify2(args);if(this.#asksForIds)id??=
+await this.#idFor(thunk,args);return(await this.#submit("POST",path,body,id)).output}async operations(operations,id){
+const{output}=await this.#submit("POST","/v1/txn",stringify2({operations}),id);return output}async put(key,value,id){
+const bytes=toBytes(key);const body=isHex2(value)||value instanceof Uint8Array?new Uint8Array(toBytes(
+value)):value;if(bytes.length>0)return(await this.#submit("PUT",keyPath(bytes),body,id)).timestamp;const operations=[
+{put:{key:bytes,value:body}}];return(await this.#submit("POST","/v1/txn",stringify2({operations}),id)).
+timestamp}async delete(key,id){const bytes=toBytes(key);if(bytes.length===0)return(await this.operations(
+[{delete:{key}}],id))[0]===true;return(await this.#submit("DELETE",keyPath(bytes),void 0,id)).removed===
+true}async get(key,mode="strict"){const bytes=toBytes(key);if(bytes.length===0){const[entry]=(await this.#page(
+{to:"00",mode})).entries;return entry?toBytes(entry.value):null}const path=`${keyPath(bytes)}&mode=${encodeURIComponent(
+mode)}`;return this.#race(async(node,signal)=>{const response=await this.#request(node+path,{signal});
+if(response.ok)return new Uint8Array(await response.arrayBuffer());const failed=await failureOf(response);
+const isOfNode=response.headers.has("plimsoll-at")||response.type==="cors";if(response.status===404&&
+isOfNode)return null;throw failed})}async*scan(prefix,how="strict"){const query=typeof how==="string"?
+{prefix:hex(toBytes(prefix??"")),mode:how}:rowsQuery(prefix,how);const part=(typed,raw)=>raw===void 0?
+typed:toBytes(raw);for(;;){const page=await this.#page(query);for(const entry of page.entries)yield[
+part(entry.key,entry.raw_key),part(entry.value,entry.raw_value)];if(page.next===null)return;query.after=
+page.next;query.mode="at:"+page.at}}watch(prefix="",after,{signal}={}){return closable(signal,closed=>this.#changes(
+prefix,after,closed))}async query(name,args,mode="strict"){const path=`${queryPath(name,args)}&mode=${encodeURIComponent(
+mode)}`;try{return(await this.#fetch("GET",path,"output")).output}catch(error){const isAborted=error instanceof
+Failed&&error.answer.outcome==="aborted";throw isAborted?new Aborted(error.status,error.answer):error}}live(name,args,{
+signal}={}){const outputs=closable(signal,closed=>this.#subscriptions.outputs(name,args,this.deadlineMs,
+closed));return outputs}subscribe(name,args,listener,{signal}={}){if(typeof listener!=="function")throw new TypeError(
 "the third argument of `subscribe` must be a function");const subscription=new Subscription(name,args,
 ()=>{listener({...subscription.update})});return this.#subscriptions.add(subscription,signal)}nextId(){
 return idAt(this.#clock.now())}async status(id){return await this.#fetch("GET","/v1/transactions/"+encodeURIComponent(
@@ -375,40 +375,44 @@ id),"outcome")}async resolve(id){try{const path=`/v1/transactions/${encodeURICom
 return await this.#fetch("POST",path,"outcome")}catch(error){throw error instanceof Failed&&error.status!==
 400?unknown(id,error):error}}async#request(url,init){const headers=new Headers(this.headers);new Headers(
 init.headers).forEach((value,name)=>{headers.set(name,value)});const response=await fetch(url,{...init,
-headers});this.#clock.learn(response);return response}#failure(cause){if(cause instanceof Failed)return cause;
-const why=cause instanceof Error?`: ${String(cause.cause instanceof Error?cause.cause:cause)}`:"";return new Failed(
-null,{reason:`no node answers within ${String(this.deadlineMs)} ms${why}`})}#race(attempt,closed){const{
-nodes,deadlineMs}=this;return this.#racer.run({nodes,deadlineMs,attempt,isFinal,timedOut:last=>this.#failure(
-last),closed})}#leave(node){this.nodes.sort((a,b)=>Number(a===node)-Number(b===node))}#fetch(method,path,field){
-return this.#race(async(node,signal)=>expectJson(await this.#request(node+path,{method,signal}),field))}async#page(query){
-const parameters=new URLSearchParams({hex:"true",limit:"1000",...query});return await this.#fetch("G\
-ET",`/v1/scan?${parameters.toString()}`,"entries")}async*#changes(prefix,after,closed){const query=new URLSearchParams(
-{hex:"true",prefix:hex(toBytes(prefix))});if(after)query.set("after",after);const connect=async(node,signal)=>{
-const response=await this.#request(`${node}/v1/watch?${query.toString()}`,{signal});if(!response.ok)
-throw await failureOf(response);return{node,reader:await EventReader.open(response)}};for(let hasBegun=false;!closed.
-aborted;hasBegun=true){const opened=await this.#race(connect,closed).catch(error=>{if(!closed.aborted&&
-(!hasBegun||isFinal(error)))throw error});if(!opened)continue;for await(const{id,event,data}of opened.
-reader.events(closed)){const said=data?parse2(data):{};if(event==="end"){const failed=new Failed(said.
-status??null,said);if(isFinal(failed))throw failed;break}if(id)query.set("after",id);if(said.changes)
-yield{changes:said.changes,place:id??""}}this.#leave(opened.node);await new Promise(resolve=>setTimeout(
-resolve,BACKOFF_MIN_MS))}}async#submit(method,path,body,given){const request={method,body:body??null};
-try{return await this.#submitAs(given??this.nextId(),path,request,given==null)}catch(error){if(!(error instanceof
-Misdated))throw error;return this.#submitAs(this.nextId(),path,request,false)}}async#submitAs(id,path,request,isReplaceable){
-const headers=new Headers({"Idempotency-Key":id});if(request.method==="POST")headers.set("Content-Ty\
-pe","application/json");const wasBornExpired=this.#clock.expiryTest();let inDoubt=0;let early;const send=async(node,signal)=>{
-inDoubt++;let time;try{const response=await this.#request(node+path,{...request,signal,headers});time=
-isReplaceable?timeOf(response):void 0;return await expectJson(response,"timestamp")}catch(error){if(hadNoEffect(
-error))inDoubt--;if(time!==void 0&&isFromFuture(error))early=error;const hasExpired=error instanceof
-Failed&&error.answer.expired===true;throw hasExpired&&time!==void 0&&wasBornExpired(time)?new Misdated(
-409,error.answer):error}};const sent=[];try{const committed=await this.#race(async(node,signal)=>{const attempt=early?
-Promise.reject(early):send(node,signal);sent.push(attempt);return attempt.catch(async error=>{if(early&&
-error===early)await Promise.allSettled(sent);throw error})});this.#doubts.delete(id);return committed}catch(error){
-if(!(error instanceof Failed)||error instanceof Misdated)throw error;if(early&&inDoubt===0&&isFromFuture(
-error))throw new Misdated(error.status,error.answer);const isAborted=error.answer.outcome==="aborted"&&
-hadNoEffect(error);if(isAborted&&!isFromFuture(error)){this.#doubts.delete(id)}else if(inDoubt>0||this.#doubts.
-has(id)){this.#rememberDoubt(id);throw unknown(id,error)}throw isAborted?new Aborted(error.status,error.
-answer):error}}#rememberDoubt(id){this.#doubts.add(id);const[oldest=id]=this.#doubts;if(this.#doubts.
-size>DOUBTS_MAX)this.#doubts.delete(oldest)}};export{Aborted,Failed,Plimsoll,Unknown,newId,toBytes};
+headers});this.#clock.learn(response);this.#asksForIds||=response.headers.get("plimsoll-ids")==="ask";
+return response}async#idFor(thunk,args){const body=stringify2({call:thunk,arguments:args});const headers={
+"Content-Type":"application/json"};return this.#race(async(node,signal)=>{const response=await this.#request(
+node+"/v1/ids",{method:"POST",body,headers,signal});if(response.status<400||response.status>=500){return(await expectJson(
+response,"id")).id}await response.body?.cancel();return void 0})}#failure(cause){if(cause instanceof
+Failed)return cause;const why=cause instanceof Error?`: ${String(cause.cause instanceof Error?cause.
+cause:cause)}`:"";return new Failed(null,{reason:`no node answers within ${String(this.deadlineMs)} \
+ms${why}`})}#race(attempt,closed){const{nodes,deadlineMs}=this;return this.#racer.run({nodes,deadlineMs,
+attempt,isFinal,timedOut:last=>this.#failure(last),closed})}#leave(node){this.nodes.sort((a,b)=>Number(
+a===node)-Number(b===node))}#fetch(method,path,field){return this.#race(async(node,signal)=>expectJson(
+await this.#request(node+path,{method,signal}),field))}async#page(query){const parameters=new URLSearchParams(
+{hex:"true",limit:"1000",...query});return await this.#fetch("GET",`/v1/scan?${parameters.toString()}`,
+"entries")}async*#changes(prefix,after,closed){const query=new URLSearchParams({hex:"true",prefix:hex(
+toBytes(prefix))});if(after)query.set("after",after);const connect=async(node,signal)=>{const response=await this.#request(
+`${node}/v1/watch?${query.toString()}`,{signal});if(!response.ok)throw await failureOf(response);return{
+node,reader:await EventReader.open(response)}};for(let hasBegun=false;!closed.aborted;hasBegun=true){
+const opened=await this.#race(connect,closed).catch(error=>{if(!closed.aborted&&(!hasBegun||isFinal(
+error)))throw error});if(!opened)continue;for await(const{id,event,data}of opened.reader.events(closed)){
+const said=data?parse2(data):{};if(event==="end"){const failed=new Failed(said.status??null,said);if(isFinal(
+failed))throw failed;break}if(id)query.set("after",id);if(said.changes)yield{changes:said.changes,place:id??
+""}}this.#leave(opened.node);await new Promise(resolve=>setTimeout(resolve,BACKOFF_MIN_MS))}}async#submit(method,path,body,given){
+const request={method,body:body??null};try{return await this.#submitAs(given??this.nextId(),path,request,
+given==null)}catch(error){if(!(error instanceof Misdated))throw error;return this.#submitAs(this.nextId(),
+path,request,false)}}async#submitAs(id,path,request,isReplaceable){const headers=new Headers({"Idemp\
+otency-Key":id});if(request.method==="POST")headers.set("Content-Type","application/json");const wasBornExpired=this.#clock.
+expiryTest();let inDoubt=0;let early;const send=async(node,signal)=>{inDoubt++;let time;try{const response=await this.#request(
+node+path,{...request,signal,headers});time=isReplaceable?timeOf(response):void 0;return await expectJson(
+response,"timestamp")}catch(error){if(hadNoEffect(error))inDoubt--;if(time!==void 0&&isFromFuture(error))
+early=error;const hasExpired=error instanceof Failed&&error.answer.expired===true;throw hasExpired&&
+time!==void 0&&wasBornExpired(time)?new Misdated(409,error.answer):error}};const sent=[];try{const committed=await this.#race(
+async(node,signal)=>{const attempt=early?Promise.reject(early):send(node,signal);sent.push(attempt);
+return attempt.catch(async error=>{if(early&&error===early)await Promise.allSettled(sent);throw error})});
+this.#doubts.delete(id);return committed}catch(error){if(!(error instanceof Failed)||error instanceof
+Misdated)throw error;if(early&&inDoubt===0&&isFromFuture(error))throw new Misdated(error.status,error.
+answer);const isAborted=error.answer.outcome==="aborted"&&hadNoEffect(error);if(isAborted&&!isFromFuture(
+error)){this.#doubts.delete(id)}else if(inDoubt>0||this.#doubts.has(id)){this.#rememberDoubt(id);throw unknown(
+id,error)}throw isAborted?new Aborted(error.status,error.answer):error}}#rememberDoubt(id){this.#doubts.
+add(id);const[oldest=id]=this.#doubts;if(this.#doubts.size>DOUBTS_MAX)this.#doubts.delete(oldest)}};export{Aborted,Failed,Plimsoll,Unknown,newId,toBytes};
 /*! Includes eventsource-parser:
 
 MIT License

@@ -680,6 +680,7 @@ class AsyncPlimsoll:
         self._nodes = _Nodes(origins, deadline)
         self._doubts: dict[str, None] = {}
         self._clock = _Clock()
+        self._asks_for_ids = False
         # There is a second one only when the first is full.
         self._streams: list[_Stream] = []
         self._http = httpx.AsyncClient(
@@ -689,7 +690,7 @@ class AsyncPlimsoll:
             # With a limit, attempts at a hung node would hold up those at the others.
             limits=httpx.Limits(max_connections=None, max_keepalive_connections=32),
             trust_env=False,
-            event_hooks={"response": [self._clock.learn]},
+            event_hooks={"response": [self._clock.learn, self._learn_of_groups]},
         )
 
     async def __aenter__(self) -> Self:
@@ -707,6 +708,8 @@ class AsyncPlimsoll:
     async def call(self, thunk: str, arguments: object, id: str | None = None) -> Any:
         """Runs a thunk, such as `bank.transfer` or `bank.transfer@2`, and returns its output."""
         path = "/v1/call/" + quote(thunk, safe="@")
+        if not id and self._asks_for_ids:
+            id = await self._id_for(thunk, arguments)
         return (await self._submit("POST", path, _json(arguments), id)).get("output")
 
     async def operations(
@@ -915,6 +918,20 @@ class AsyncPlimsoll:
     async def _fetch(self, method: str, path: str, field: str) -> Any:
         async def attempt(node: str) -> dict[str, Any]:
             return _expect(await self._http.request(method, node + path), field)
+
+        return await self._race(attempt)
+
+    async def _learn_of_groups(self, response: httpx.Response) -> None:
+        self._asks_for_ids |= response.headers.get("plimsoll-ids") == "ask"
+
+    async def _id_for(self, thunk: str, arguments: object) -> str | None:
+        """Returns an id that keeps a call within its group, unless the call itself is at fault."""
+        body = _json({"call": thunk, "arguments": arguments})
+
+        async def attempt(node: str) -> str | None:
+            headers = {"Content-Type": "application/json"}
+            response = await self._http.post(node + "/v1/ids", content=body, headers=headers)
+            return None if response.is_client_error else str(_expect(response, "id")["id"])
 
         return await self._race(attempt)
 

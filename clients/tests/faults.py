@@ -134,7 +134,11 @@ class Scripted(ThreadingHTTPServer):
     """Gives these statuses and bodies in order, and then repeats the last."""
 
     def __init__(
-        self, *responses: tuple[int, object], delay: float = 0, tells_time: bool = False
+        self,
+        *responses: tuple[int, object],
+        delay: float = 0,
+        tells_time: bool = False,
+        has_groups: bool = False,
     ) -> None:
         # The id and the body of each request.
         self.requests: list[tuple[str | None, bytes]] = []
@@ -151,6 +155,8 @@ class Scripted(ThreadingHTTPServer):
                     self.send_response(status)
                     if text.startswith(b"id:"):
                         self.send_header("content-type", "text/event-stream")
+                    if has_groups:
+                        self.send_header("plimsoll-ids", "ask")
                     if tells_time:
                         self.send_header("plimsoll-time", str(time.time_ns() // 10**6))
                     self.send_header("content-length", str(len(text)))

@@ -1,5 +1,7 @@
 """Once an attempt may have arrived, the only failure is `Unknown` with the id."""
 
+import json
+
 import pytest
 from calls import add, assert_unknown, new_id
 from cluster import eventually
@@ -136,3 +138,15 @@ def test_a_watch_that_a_node_ends_fails_only_if_no_other_can_continue(client, st
         assert (result["error"], result["status"]) == ("Failed", 410)
     else:
         assert result == {"value": [{"key": "k", "cursor": "2"}]}
+
+
+def test_with_groups_a_call_and_its_retry_have_an_id_that_a_node_has_made(client):
+    id, call = new_id(), ("call", "shop.sell", {"shop": 7})
+    # A second attempt on a loaded machine shifts the script, so each answer fits both requests.
+    both = 200, {**COMMITTED[1], "id": id}
+    with Scripted(both, both, UNKNOWN, both, has_groups=True) as node:
+        assert client.values([node.url], call, call) == [[1], [1]]
+    [asked] = {body for given, body in node.requests if given is None}
+    assert json.loads(asked) == {"call": "shop.sell", "arguments": {"shop": 7}}
+    ids = {given for given, _ in node.requests}
+    assert id in ids and len(ids) == 3

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use axum::body::HttpBody;
 use axum::extract::{Request, State};
 use axum::http::header::{AUTHORIZATION, CONNECTION, HOST, ORIGIN};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use plimsoll::role::{Client, Role};
+use plimsoll_core::internal::groups::steers_ids;
 
 use crate::caller::Caller;
 use crate::origin::{Origins, is_loopback, is_loopback_page};
-use crate::parameters::TIME;
+use crate::parameters::{IDS, TIME};
 use crate::problem::Problem;
 use crate::tokens::{Grant, Tokens};
 use crate::{Door, bodies};
@@ -115,6 +116,9 @@ pub(crate) async fn check(
         .unwrap_or_else(|problem| (closing, problem).into_response());
     let now_ms = door.database.next_id().unix_millis();
     response.headers_mut().insert(TIME, now_ms.into());
+    if steers_ids(&door.database.registry()) {
+        response.headers_mut().insert(IDS, HeaderValue::from_static("ask"));
+    }
     if let Some(Client { name, .. }) = client {
         door.requests.count(&name, response.status());
         if response.status() == StatusCode::FORBIDDEN {

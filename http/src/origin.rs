@@ -12,7 +12,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use tower_http::cors::{AllowOrigin, CorsLayer};
 
 use crate::arguments::PREFER;
-use crate::parameters::{AT, IDEMPOTENCY_KEY, LAST_EVENT_ID, TIME, TIMESTAMP};
+use crate::parameters::{AT, IDEMPOTENCY_KEY, IDS, LAST_EVENT_ID, TIME, TIMESTAMP};
 use crate::problem::Problem;
 
 /// How long a browser may remember the answer to a preflight request.
@@ -83,7 +83,7 @@ impl Origins {
                 name(LAST_EVENT_ID),
                 PREFER.clone(),
             ])
-            .expose_headers([ETAG, RETRY_AFTER, name(AT), name(TIME), name(TIMESTAMP)])
+            .expose_headers([ETAG, RETRY_AFTER, name(AT), name(TIME), name(TIMESTAMP), name(IDS)])
             .vary([ORIGIN])
             .max_age(PREFLIGHT_KEPT)
     }

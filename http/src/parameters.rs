@@ -35,6 +35,9 @@ pub(crate) const TIMESTAMP: &str = "plimsoll-timestamp";
 /// The header with the cluster's time in Unix milliseconds, from which clients make their ids.
 pub(crate) const TIME: &str = "plimsoll-time";
 
+/// The header that says `ask` if an id from `POST /v1/ids` makes a call cheaper.
+pub(crate) const IDS: &str = "plimsoll-ids";
+
 /// Refuses a part of a URL that is not UTF-8. Decoding would replace the bytes, and so name other keys.
 fn check_utf8(encoded: &str) -> Result<(), Problem> {
     percent_decode_str(encoded).decode_utf8().map(drop).map_err(|_| {

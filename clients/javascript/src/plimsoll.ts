@@ -216,6 +216,7 @@ export class Plimsoll {
   readonly #racer = new Racer();
   readonly #doubts = new Set<string>();
   readonly #clock = new Clock();
+  #asksForIds = false;
   readonly #subscriptions = new Subscriptions({
     fetch: (url, init) => this.#request(url, init),
     race: (attempt, closed) => this.#race(attempt, closed),
@@ -241,7 +242,9 @@ export class Plimsoll {
   /** Runs a thunk, such as `bank.transfer` or `bank.transfer@2`, and returns its output. */
   async call<Output = unknown>(thunk: string, args: unknown, id?: string): Promise<Output> {
     const path = "/v1/call/" + encodeURIComponent(thunk);
-    return (await this.#submit("POST", path, stringify(args), id)).output as Output;
+    const body = stringify(args);
+    if (this.#asksForIds) id ??= await this.#idFor(thunk, args);
+    return (await this.#submit("POST", path, body, id)).output as Output;
   }
 
   /** Atomically runs operations like `{ add: { key: "n", number: 1 } }`. Returns their results. */
@@ -379,7 +382,22 @@ export class Plimsoll {
     });
     const response = await fetch(url, { ...init, headers });
     this.#clock.learn(response);
+    this.#asksForIds ||= response.headers.get("plimsoll-ids") === "ask";
     return response;
+  }
+
+  /** Returns an id that keeps a call within its group, unless the call itself is at fault. */
+  async #idFor(thunk: string, args: unknown): Promise<string | undefined> {
+    const body = stringify({ call: thunk, arguments: args });
+    const headers = { "Content-Type": "application/json" };
+    return this.#race(async (node, signal) => {
+      const response = await this.#request(node + "/v1/ids", { method: "POST", body, headers, signal });
+      if (response.status < 400 || response.status >= 500) {
+        return ((await expectJson(response, "id")) as { id: string }).id;
+      }
+      await response.body?.cancel();
+      return undefined;
+    });
   }
 
   #failure(cause: unknown): Failed {

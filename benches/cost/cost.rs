@@ -26,6 +26,7 @@ mod meter;
 mod orders;
 mod ours;
 mod sqlite;
+mod tenants;
 mod workload;
 
 use ours::{Ours, serve};
@@ -37,8 +38,9 @@ type Fallible<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 async fn main() -> Fallible {
     let arguments = Vec::from_iter(std::env::args().skip(1));
     match &Vec::from_iter(arguments.iter().map(String::as_str))[..] {
-        ["node", number] => serve(number.parse()?).await,
-        ["cluster", ..] => Ours::cluster()?.run().await,
+        ["node", number, nodes] => serve(number.parse()?, nodes.parse()?).await,
+        ["tenants", groups] => tenants::run(groups.parse()?).await,
+        ["cluster", ..] => Ours::cluster(3, 1)?.run().await,
         ["embedded", ..] => Ours(Vec::new()).run().await,
         ["sqlite", ..] => sqlite(),
         _ => Err("start this through benches/cost/run".into()),

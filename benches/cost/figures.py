@@ -2,6 +2,7 @@
 """Makes and compares the tables of `run`.
 
     figures.py print [FIGURE ...]    prints the table of the callgrind profiles in the current directory
+    figures.py groups                compares the profiles in the directories 1 and 4
     figures.py compare OLD NEW       fails if the instructions of a figure have risen by 3 % or more
 """
 
@@ -56,6 +57,28 @@ def row(figure: str, processes: list[list[float]], sqlite: float) -> str:
     return f"{figure:18}{ours}{theirs}{shares}"
 
 
+def counts_of_nodes(groups: int) -> dict[str, list[int]]:
+    """For each figure, the instructions of each node divided by all commits of its cluster."""
+    counts: dict[str, list[int]] = {}
+    for path in sorted(Path(str(groups)).glob("counts.*.*"), key=lambda path: int(path.suffix[1:])):
+        profile = path.read_text()
+        who, name, operations, *_ = re.findall(r"Client Request: (.*)", profile)[0].split()
+        if who != "client":
+            total = int(re.findall(r"^totals: (\d+)", profile, re.MULTILINE)[0])
+            counts.setdefault(name, []).append(total // int(operations))
+        if keep := os.environ.get("KEEP"):
+            shutil.copy(path, f"{keep}/{groups}.{who}.{name}")
+    return counts
+
+
+def print_groups() -> None:
+    three, twelve = counts_of_nodes(1), counts_of_nodes(4)
+    print(f"{'figure':18}busiest of 12  busiest of 3   ratio    all 12     all 3")
+    for name, few in three.items():
+        many = twelve[name]
+        print(f"{name:18}{max(many):13}{max(few):14}{max(many) / max(few):8.2f}{sum(many):10}{sum(few):10}")
+
+
 def read_instructions(table: str) -> dict[str, int]:
     return {words[0]: int(words[1]) for words in map(str.split, Path(table).read_text().splitlines()[1:])}
 
@@ -73,6 +96,8 @@ if __name__ == "__main__":
     match sys.argv[1:]:
         case ["print", *figures]:
             print_table(figures)
+        case ["groups"]:
+            print_groups()
         case ["compare", before, after]:
             compare(read_instructions(before), read_instructions(after))
         case _:

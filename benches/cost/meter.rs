@@ -27,6 +27,8 @@ pub(crate) fn mark(who: &str, label: &str) {
     if !is_counted {
         return eprintln!("{who} {} {label}", read[0] * 1_000_000 + read[1] / 1_000);
     }
+    // Twelve nodes start uninstrumented, which is faster.
+    request(CALLGRIND + 4, 0);
     let text = format!("{who} {label} {} {}\0", read[0], read[1]);
     request(CALLGRIND + if label == "begin" { 1 } else { 3 }, text.as_ptr() as usize);
 }

@@ -18,14 +18,15 @@ use crate::Fallible;
 use crate::application::{ACCOUNTS, Thunks, User, add_accounts, add_users, next, pay_in, transfer};
 use crate::meter::mark;
 use crate::orders::{Order, OrderThunks, add_orders, pay_order};
+use crate::tenants::{PURSES, TenantThunks};
 use crate::workload::*;
 
 const STRICT: ReadMode = ReadMode::Strict;
 
-fn address(node: u32) -> SocketAddr {
+pub(crate) fn address(node: u32) -> SocketAddr {
     ([127, 0, 0, 1], setting("PORT_BASE", 13_200) as u16 + node as u16).into()
 }
-fn credentials(name: &str) -> CredentialsFiles {
+pub(crate) fn credentials(name: &str) -> CredentialsFiles {
     let file = |part| format!("{name}.{part}.pem").into();
     CredentialsFiles {
         certificate: file("certificate"),
@@ -35,20 +36,21 @@ fn credentials(name: &str) -> CredentialsFiles {
 }
 
 /// A node obeys the lines of its standard input, and ends with it.
-pub(crate) async fn serve(own: u32) -> Fallible {
+pub(crate) async fn serve(own: u32, nodes: u32) -> Fallible {
     let mut db = None::<Plimsoll>;
     while let Some(line) = tokio::task::spawn_blocking(|| std::io::stdin().lines().next()).await? {
         match line?.as_str() {
             "close" => db.take().ok_or("it is not open")?.shutdown().await,
-            release @ ("first" | "next" | "orders") => {
+            release @ ("first" | "next" | "orders" | "tenants") => {
                 let mut node = Plimsoll::node(Credentials::read(&credentials(&own.to_string()))?)
                     .folder(own.to_string())
                     .listen(address(own));
-                for peer in (1..=3).filter(|peer| *peer != own) {
+                for peer in (1..=nodes).filter(|peer| *peer != own) {
                     node = node.peer(peer, address(peer).into());
                 }
                 node = match release {
                     "first" => node.table(User::TABLE),
+                    "tenants" => node.table(PURSES).thunks::<TenantThunks>(),
                     "next" => node.table(next::User::TABLE),
                     _ => node.table(User::TABLE).table(Order::TABLE).thunks::<OrderThunks>(),
                 };
@@ -69,7 +71,7 @@ pub(crate) async fn serve(own: u32) -> Fallible {
 /// The nodes of the cluster, or none.
 pub(crate) struct Ours(pub Vec<Child>);
 impl Ours {
-    pub(crate) fn cluster() -> Fallible<Self> {
+    pub(crate) fn cluster(nodes: u32, groups: u32) -> Fallible<Self> {
         let authority = Authority::new(ClusterId::new(1), None)?;
         let write = |name: &str, issued: Issued| -> Fallible {
             let files = credentials(name);
@@ -82,22 +84,26 @@ impl Ours {
             std::fs::write(files.certificate, &issued.certificate)?;
             Ok(std::fs::write(files.authority, authority.certificate())?)
         };
-        for node in 1..=3 {
+        for node in 1..=nodes {
             write(&node.to_string(), authority.node(NodeId::new(node), None)?)?;
         }
         write("client", authority.issue(&Caller::Writer("shop".parse()?), None)?)?;
-        Plimsoll::begin((1..=3).map(|node| (node, PathBuf::from(node.to_string()))))?;
-        let start = |node| {
+        let rules = (groups > 1).then(|| PURSES.hashed_by::<u32>());
+        Plimsoll::cluster()
+            .groups(groups)
+            .place(rules)
+            .begin((1..=nodes).map(|node| (node, PathBuf::from(node.to_string()))))?;
+        let start = |node: u32| {
             Command::new(std::env::current_exe()?)
-                .args(["node", node])
+                .args(["node", &node.to_string(), &nodes.to_string()])
                 .stdin(Stdio::piped())
                 .stdout(Stdio::piped())
                 .spawn()
         };
-        Ok(Self(vec![start("1")?, start("2")?, start("3")?]))
+        Ok(Self((1..=nodes).map(start).collect::<Result<_, _>>()?))
     }
 
-    fn tell(&mut self, line: &str) -> Fallible {
+    pub(crate) fn tell(&mut self, line: &str) -> Fallible {
         for node in &mut self.0 {
             node.stdin
                 .as_mut()
@@ -116,7 +122,7 @@ impl Ours {
         Ok(())
     }
 
-    fn mark(&mut self, label: &str) -> Fallible {
+    pub(crate) fn mark(&mut self, label: &str) -> Fallible {
         mark(if self.0.is_empty() { "embedded" } else { "client" }, label);
         self.tell(label)
     }

@@ -2,7 +2,6 @@
 
 #![allow(dead_code, reason = "each bench uses a part of it")]
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 /// Draws numbers below `end` evenly. *Given* what was drawn last: a generator of full period, whose
@@ -18,20 +17,6 @@ pub(crate) fn draw(state: &mut u64, end: u64) -> u64 {
 /// say it like Linux.
 pub(crate) fn processor_seconds() -> f64 {
     seconds_in("/proc/self/stat".as_ref())
-}
-
-/// The same of each kind of threads that run now. Their names end behind 15 characters: `pro` is
-/// the protocol of a node, and `exe` an executor. The rest are threads that have ended.
-pub(crate) fn processor_seconds_by_thread() -> BTreeMap<String, f64> {
-    let mut seconds = BTreeMap::new();
-    for thread in std::fs::read_dir("/proc/self/task").into_iter().flatten().flatten() {
-        let name = std::fs::read_to_string(thread.path().join("comm")).unwrap_or_default();
-        let kind = name.trim_end().rsplit('-').next().unwrap_or_default().to_owned();
-        *seconds.entry(kind).or_default() += seconds_in(&thread.path().join("stat"));
-    }
-    let running: f64 = seconds.values().sum();
-    seconds.insert("ended".to_owned(), processor_seconds() - running);
-    seconds
 }
 
 fn seconds_in(file: &Path) -> f64 {

@@ -3,6 +3,8 @@
 #![allow(clippy::disallowed_methods, reason = "these tests wait for real time")]
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -329,4 +331,52 @@ async fn groups_with_different_code_are_stopped_until_an_administrator_resumes_t
         [(21, 1), (20, 1), (10, 1)]
     );
     close(vec![first, second]).await;
+}
+
+const VISITS: Table<(u32, u32), u64> = Table::new("visits");
+static DRY_RUNS: AtomicU64 = AtomicU64::new(0);
+
+#[thunk]
+fn visit(tx: &mut Evaluation<'_>, tenants: &[u32]) -> Result<u64, Abort> {
+    let mut visits = 0;
+    for tenant in tenants {
+        visits = VISITS.get(tx, (*tenant, 0))?.unwrap_or(0) + 1;
+        VISITS.put(tx, (*tenant, 0), &visits)?;
+    }
+    // No record has such a timestamp.
+    DRY_RUNS.fetch_add(
+        (tx.now() == plimsoll::time::Timestamp::last_at(tx.now().hlc)).into(),
+        Relaxed,
+    );
+    Ok(visits)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_thunk_that_stays_with_its_tenant_needs_no_dry_run_and_may_still_leave() {
+    let divided = Plimsoll::cluster()
+        .groups(2)
+        .replicas(1)
+        .place([VISITS.hashed_by::<u32>()]);
+    let cluster = Cluster::begun("groups-local", 2, 2, divided);
+    let nodes =
+        join_all([1, 2].map(async |number| node(&cluster, number).thunk::<Visit>().open().await.unwrap())).await;
+    let remote = Plimsoll::remote(cluster.credentials(None)).node(1, cluster.address(1));
+    let remote = remote.deadline(PATIENCE).thunk::<Visit>().open().await.unwrap();
+    let (calls, mut visits) = (Vec::from_iter((0..8).map(|tenant| visit([tenant]))), 0);
+    until("a round of calls has no dry run", async || {
+        let before = DRY_RUNS.load(Relaxed);
+        join_all(calls.iter().map(async |call| {
+            remote.submit(call).await.unwrap();
+            nodes[0].submit_as(nodes[0].id_for(call), call).await.unwrap();
+        }))
+        .await;
+        visits += 2;
+        before > 0 && DRY_RUNS.load(Relaxed) == before
+    })
+    .await;
+    assert_eq!(
+        remote.submit(&visit(Vec::from_iter(0..8))).await.unwrap().output,
+        visits + 1
+    );
+    close(nodes).await;
 }

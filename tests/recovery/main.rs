@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
+#[cfg(target_os = "linux")]
+mod cold;
 mod damage;
 mod healing;
 mod health;

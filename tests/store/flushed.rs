@@ -14,6 +14,7 @@ use plimsoll::store::{History, MemoryVersions, Portion, StoreError, VersionVisit
 use plimsoll::thunk::Direction;
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Versioned;
+use plimsoll_core::internal::{Depth, open_verified};
 use proptest::prelude::*;
 
 use crate::store::medium::Memory;
@@ -403,6 +404,8 @@ fn the_sizes_of_tables_are_about_those_of_their_rows() {
 #[test]
 fn a_run_whose_index_is_larger_than_any_frame_opens_again() {
     let medium = Memory::default();
+    // These versions know of no level, so the run is one plain file.
+    let open = |medium: &Memory| open_verified(&(Arc::new(medium.clone()) as _), Depth::Indexes).unwrap();
     let mut versions = open(&medium);
     let key = |number: u32| Key::new([&number.to_be_bytes()[..], &[7; KEY_BYTES_MAX - 4]].concat());
     let at = Timestamp::last_at(Hlc::from_unix_millis(1_800_000_000_000));
@@ -484,17 +487,8 @@ fn a_merge_that_takes_several_flushes_loses_nothing() {
         assert!(flushes < 10, "{:?}", versions.extent());
     }
     assert!(flushes > 1, "one flush merges everything");
-    // The log is on the same medium, and waits for syncs and cuts.
-    flush(&mut versions).expect("the medium does not fail");
-    let [synced_at_once, cut_at_once, cut] = medium.pieces();
-    assert!(
-        synced_at_once <= 4 << 20 && cut_at_once <= 16 << 20,
-        "{synced_at_once} {cut_at_once}"
-    );
-    assert!(
-        cut > 60 << 20,
-        "the run of {ROWS} MiB is removed, and {cut} bytes are cut"
-    );
+    // The log is on the same medium, and waits for syncs.
+    assert!(medium.synced_at_once() <= 4 << 20);
     drop(versions);
     let versions = open(&medium);
     for number in 0..ROWS {

@@ -32,9 +32,6 @@ struct State {
     bytes_read: u64,
     /// The most bytes that were written to a file between two syncs.
     synced_at_once: u64,
-    /// The most bytes that were cut off a file at once, and all of them.
-    cut_at_once: u64,
-    cut: u64,
 }
 
 impl Memory {
@@ -73,11 +70,9 @@ impl Memory {
         self.state().bytes_read
     }
 
-    /// The most bytes that one sync made durable, and that one cut freed, and all bytes that cuts
-    /// freed.
-    pub(crate) fn pieces(&self) -> [u64; 3] {
-        let state = self.state();
-        [state.synced_at_once, state.cut_at_once, state.cut]
+    /// The most bytes that one sync made durable.
+    pub(crate) fn synced_at_once(&self) -> u64 {
+        self.state().synced_at_once
     }
 
     /// How many bytes its files have.
@@ -176,11 +171,8 @@ impl File for MemoryFile {
     }
 
     fn set_len(&self, bytes: u64) -> io::Result<()> {
-        let mut state = self.disk.operate()?;
+        let state = self.disk.operate()?;
         let mut content = self.content();
-        let cut = (content.len() as u64).saturating_sub(bytes);
-        state.cut_at_once = state.cut_at_once.max(cut);
-        state.cut += cut;
         Self::grow(&state, &mut content, bytes as usize)
     }
 

@@ -41,7 +41,8 @@ pub trait Waiter {
 }
 
 /// Bytes that only the medium has.
-struct Load {
+#[derive(Debug)]
+pub(crate) struct Load {
     file: Arc<dyn File>,
     offset: u64,
     bytes: Vec<u8>,
@@ -64,6 +65,17 @@ thread_local! {
     static WAITER: RefCell<Option<Arc<dyn Waiter>>> = const { RefCell::new(None) };
 }
 
+// Every read asks several times, and of a thread-local's methods only `try_with` is inlined.
+#[inline(always)]
+fn left() -> Option<usize> {
+    LEFT.try_with(Cell::get).unwrap_or(None)
+}
+
+#[inline(always)]
+fn set_left(steps: Option<usize>) {
+    let _ = LEFT.try_with(|left| left.set(steps));
+}
+
 /// Runs a function when it is dropped, so also after a panic.
 struct Finally<F: FnMut()>(F);
 
@@ -74,10 +86,11 @@ impl<F: FnMut()> Drop for Finally<F> {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn attempt<T>(steps: usize, read: impl FnOnce() -> T) -> Option<T> {
-    let before = LEFT.replace(Some(steps));
-    let _end = Finally(|| LEFT.set(before));
+    let before = left();
+    set_left(Some(steps));
+    let _end = Finally(|| set_left(before));
     Some(read()).filter(|_| !has_given_up())
 }
 
@@ -100,11 +113,31 @@ pub(crate) fn from_memory<T>(read: impl FnOnce() -> T) -> Option<T> {
     attempt(usize::MAX, read).or_else(forget_attempts)
 }
 
+/// The same, but it returns what is missing, for another thread to [go on with](after_loading).
+#[inline]
+pub(crate) fn from_memory_or_load<T>(read: impl FnOnce() -> T) -> Result<T, Option<Box<Load>>> {
+    attempt(usize::MAX, read).ok_or_else(|| ATTEMPTS.take().missed.map(Box::new))
+}
+
+/// Waits for the bytes that another thread has missed, and then lets `read` find them.
+pub(crate) fn after_loading<T>(load: Option<Box<Load>>, read: impl FnOnce() -> T) -> T {
+    let _end = Finally(|| _ = forget_attempts::<()>());
+    load.into_iter().for_each(|load| load.carry_out());
+    read()
+}
+
+impl Load {
+    fn carry_out(mut self) {
+        let result = wait(&*self.file, self.offset, &mut self.bytes, self.scan);
+        ATTEMPTS.with_borrow_mut(|all| all.loaded.push_back((self, result)));
+    }
+}
+
 /// Repeats `read` until it has all that it needs of the disk, and waits between the attempts. Within
 /// one of the other modes, it only calls `read`.
 #[inline(always)]
 pub(crate) fn patiently<T>(mut read: impl FnMut() -> T) -> T {
-    if LEFT.get().is_some() {
+    if left().is_some() {
         return read();
     }
     attempt(usize::MAX, &mut read).unwrap_or_else(|| again(&mut read))
@@ -114,9 +147,8 @@ pub(crate) fn patiently<T>(mut read: impl FnMut() -> T) -> T {
 fn again<T>(read: &mut dyn FnMut() -> T) -> T {
     let _end = Finally(|| _ = forget_attempts::<()>());
     loop {
-        if let Some(mut load) = ATTEMPTS.with_borrow_mut(|all| all.missed.take()) {
-            let result = wait(&*load.file, load.offset, &mut load.bytes, load.scan);
-            ATTEMPTS.with_borrow_mut(|all| all.loaded.push_back((load, result)));
+        if let Some(load) = ATTEMPTS.with_borrow_mut(|all| all.missed.take()) {
+            load.carry_out();
         }
         if let Some(found) = attempt(usize::MAX, &mut *read) {
             return found;
@@ -130,7 +162,7 @@ pub(crate) fn scan_patiently<E>(
     (range, mut portion): (&KeyRange, Portion),
     scan: impl Fn(&KeyRange, Portion) -> Result<Entries, E>,
 ) -> Result<Entries, E> {
-    if LEFT.get().is_some() {
+    if left().is_some() {
         return scan(range, portion);
     }
     if let Some(found) = attempt(usize::MAX, || scan(range, portion)) {
@@ -188,7 +220,7 @@ pub fn tell_of_waits(waiter: Arc<dyn Waiter>) -> impl Sized {
 
 #[inline]
 pub(crate) fn has_given_up() -> bool {
-    LEFT.get() == Some(0)
+    left() == Some(0)
 }
 
 #[cold]
@@ -199,8 +231,8 @@ pub(super) fn given_up() -> StoreError {
 /// Fails if the thread is in a hurry, and cannot afford so many more steps.
 #[inline]
 pub(super) fn spend(steps: usize) -> Result<(), StoreError> {
-    let Some(left) = LEFT.get() else { return Ok(()) };
-    LEFT.set(Some(left.saturating_sub(steps)));
+    let Some(left) = left() else { return Ok(()) };
+    set_left(Some(left.saturating_sub(steps)));
     if left > steps { Ok(()) } else { Err(given_up()) }
 }
 
@@ -212,10 +244,10 @@ pub(super) fn read(file: &Arc<dyn File>, offset: u64, buffer: &mut [u8], scan: O
     }
     match file.read_at_once(offset, buffer) {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-            if LEFT.get().is_none() {
+            if left().is_none() {
                 return wait(&**file, offset, buffer, scan);
             }
-            LEFT.set(Some(0));
+            set_left(Some(0));
             let (file, bytes) = (Arc::clone(file), vec![0; buffer.len()]);
             ATTEMPTS.with_borrow_mut(|all| {
                 all.missed = Some(Load {

@@ -23,7 +23,7 @@ impl Lookahead {
     /// The items to announce before the loop comes to `items[next]`, if any.
     #[inline]
     pub(crate) fn due<'a, T>(&mut self, items: &'a [T], next: usize) -> Option<&'a [T]> {
-        (HAS_WAITED.get() && next >= self.0 && next + 1 < items.len()).then(|| {
+        (next + 1 < items.len() && HAS_WAITED.try_with(Cell::get) == Ok(true) && next >= self.0).then(|| {
             HAS_WAITED.set(false);
             self.0 = items.len().min(next + ANNOUNCED);
             &items[next..self.0]

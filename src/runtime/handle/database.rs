@@ -210,6 +210,23 @@ impl Plimsoll {
             .settlement)
     }
 
+    /// The id of a call, and its group and first partition if they are known.
+    #[inline]
+    fn steer(
+        &self,
+        registry: &Registry,
+        given: Option<TransactionId>,
+        called: (&ThunkId, &Value),
+    ) -> (TransactionId, Option<GroupId>, Option<u64>) {
+        let id = given.unwrap_or_else(|| self.next_id());
+        let may_choose = given.is_none() || self.shared.own.is_empty();
+        let known = given.and_then(|id| self.shared.steered.take(id));
+        match known.or_else(|| may_choose.then(|| destination(registry, id, called))?) {
+            Some(found) => (given.unwrap_or(found.id), Some(found.group), found.partition),
+            None => (id, None, None),
+        }
+    }
+
     /// Settles a thunk without stages: in the wrapper if the cluster takes that, and otherwise as
     /// the release before would. Without a `given` id it makes one.
     #[inline(never)]
@@ -220,12 +237,7 @@ impl Plimsoll {
     ) -> Compiled<'a, Result<Settled, SubmitError>> {
         Box::pin(async move {
             let (registry, began) = (self.registry(), Instant::now());
-            let (id, mut first) = (given.unwrap_or_else(|| self.next_id()), None);
-            let may_choose = given.is_none() || self.shared.own.is_empty();
-            let known = given.and_then(|id| self.shared.steered.take(id));
-            let steering = known.or_else(|| may_choose.then(|| destination(&registry, id, (thunk, arguments)))?);
-            let id = given.or(steering.map(|steering| steering.id)).unwrap_or(id);
-            let (group, partition) = steering.map(|steering| (steering.group, steering.partition)).unzip();
+            let ((id, group, partition), mut first) = (self.steer(&registry, given, (thunk, arguments)), None);
             let admit = || client::admit_wrapped(&registry, id, thunk, arguments);
             let may_skip = is_plainly_open || self.needs_no_footprint();
             let unchecked = may_skip
@@ -239,7 +251,7 @@ impl Plimsoll {
                     let is_sole = false;
                     return Ok(Settled { settlement, is_sole });
                 }
-                match self.race_for(transaction, group, partition.flatten()).await {
+                match self.race_for(transaction, group, partition).await {
                     // If the call itself is at fault, that is the error. It may also fit only
                     // without the wrapper.
                     Err(SubmitError::Refused(_) | SubmitError::Unavailable(_))

@@ -1,10 +1,8 @@
 //! Ids whose home is the group of their call, so that the call involves no other one (I-34).
 
-use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use plimsoll_core::internal::groups::{Steering, destination, steers_ids};
+use plimsoll_core::internal::groups::{destination, steers_ids};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -21,28 +19,6 @@ use crate::transaction::{ThunkId, Transaction};
 static PROBES: Semaphore = Semaphore::const_new(4);
 /// After this long a call goes on under any id, which only costs more.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
-
-/// Most ids are used at once, and an older one only costs a dry run.
-const STEERED_MAX: usize = 4_096;
-
-/// Where the calls belong whose ids were made last, until they are submitted.
-#[derive(Default)]
-pub(super) struct Steered(Mutex<BTreeMap<TransactionId, Steering>>);
-
-impl Steered {
-    fn keep(&self, steering: Steering) -> TransactionId {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if all.len() == STEERED_MAX {
-            all.pop_first();
-        }
-        all.insert(steering.id, steering);
-        steering.id
-    }
-
-    pub(super) fn take(&self, id: TransactionId) -> Option<Steering> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&id)
-    }
-}
 
 impl Plimsoll {
     /// Returns a new id for this call, to be stored and then given to

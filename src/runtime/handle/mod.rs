@@ -26,6 +26,7 @@ mod shutdown;
 pub(crate) mod snapshot;
 pub(crate) mod staged;
 pub(crate) mod standing;
+mod steered;
 mod subscribed;
 mod tables;
 mod together;

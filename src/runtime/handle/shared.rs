@@ -95,7 +95,7 @@ pub(crate) struct Shared {
     pub(crate) deadline: Duration,
     /// That of each replica of this process, if there is one.
     pub(crate) budget: OnceLock<Budget>,
-    pub(super) steered: super::ids::Steered,
+    pub(super) steered: super::steered::Steered,
     pub(crate) process: OnceLock<Arc<Process>>,
     /// Tells builds of the program apart, if it has replicas and tables.
     pub(crate) build: OnceLock<u64>,

@@ -9,16 +9,13 @@ use plimsoll_core::internal::engine::{Input, Question, RunReader};
 use tokio::runtime::{Builder, Runtime};
 
 use super::stack::EVALUATION_STACK_BYTES;
-use super::worker::{Outlets, loud};
+use super::worker::{AskCold, Outlets, loud};
 use crate::driver::{Reader, Worker};
 use crate::replica::ReplicaState;
 use crate::runtime::mail::calls::Caller;
 
 /// About as many reads as a cloud disk serves at once.
 const THREADS_MAX: usize = 64;
-
-/// Has a disk thread answer a question, through these outlets.
-pub(super) type AskCold = Arc<dyn Fn(Question<Caller>, Outlets) + Send + Sync>;
 
 pub(super) struct DiskThreads<S> {
     /// Only its pool of blocking threads is used.
@@ -27,14 +24,14 @@ pub(super) struct DiskThreads<S> {
 }
 
 impl<S: ReplicaState + 'static> DiskThreads<S> {
-    pub(super) fn beside(worker: &Worker<S>, name: String) -> std::io::Result<(Self, AskCold)> {
+    pub(super) fn beside(worker: &Worker<S>, name: String, may_prefetch: bool) -> std::io::Result<(Self, AskCold)> {
         let runtime = Builder::new_current_thread()
             .max_blocking_threads(THREADS_MAX)
             .thread_stack_size(EVALUATION_STACK_BYTES)
             .thread_name(name)
             .build()?;
         let (for_jobs, for_questions) = (runtime.handle().clone(), runtime.handle().clone());
-        use_disk_threads(worker, move |job| drop(for_jobs.spawn_blocking(job)));
+        use_disk_threads(worker, may_prefetch, move |job| drop(for_jobs.spawn_blocking(job)));
         let (runtime, reader) = (Some(runtime), Arc::new(Reader::beside(worker)));
         // A reader keeps the replica's files open.
         let weak = Arc::downgrade(&reader);

@@ -74,7 +74,11 @@ where
     let (writes, to_write) = mpsc::channel();
     let (work, orders) = mpsc::channel();
     let (questions, asked) = mpsc::channel();
-    let (disk_threads, cold) = DiskThreads::beside(&parts.worker, format!("plimsoll-{id}-disk"))?;
+    let (disk_threads, cold) = DiskThreads::beside(
+        &parts.worker,
+        format!("plimsoll-{id}-disk"),
+        parts.evaluation_threads > 1,
+    )?;
     let outlets = Outlets {
         cold,
         node: id,

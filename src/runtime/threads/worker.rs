@@ -3,11 +3,11 @@
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender};
 
 use tokio::sync::mpsc::UnboundedSender;
 
-use super::disk::AskCold;
 use crate::driver::{Dump, Reader, Worker};
 use crate::id::NodeId;
 use crate::replica::ReplicaState;
@@ -23,6 +23,9 @@ pub(crate) type Order = Option<Work>;
 
 /// A question for the thread that reads; `None` when the replica stops.
 pub(crate) type Asked = Option<Question<Caller>>;
+
+/// Has a disk thread answer a question, through these outlets.
+pub(super) type AskCold = Arc<dyn Fn(Question<Caller>, Outlets) + Send + Sync>;
 
 /// Where results go.
 #[derive(Clone)]

@@ -296,6 +296,20 @@ mod tests {
     }
 
     #[test]
+    fn runs_that_wait_for_the_disk_make_way_and_hold_up_no_other_function_if_they_never_return() {
+        let (mut pool, mut cold) = (Pool::new(2), Vec::new());
+        push(&mut pool, "ann", "cold", 100);
+        while let Some(Turn::Run(run, _)) = pool.next(ms(0)) {
+            pool.set_awaiting_disk(run, true);
+            cold.push(run);
+        }
+        assert_eq!(cold.len(), COLD_RUNS_MAX);
+        cold.into_iter().for_each(|run| pool.set_awaiting_disk(run, false));
+        push(&mut pool, "ann", "other", 1);
+        assert_eq!(begun(&mut pool, ms(100)), ["ann.other"]);
+    }
+
+    #[test]
     fn a_function_that_never_returns_holds_up_only_its_own_calls_which_are_refused_in_the_end() {
         let mut pool = Pool::new(2);
         push(&mut pool, "ann", "endless", 3);

@@ -22,7 +22,7 @@ use crate::limits::{PAGE_BYTES_MAX, QUERY_PARTS_MAX};
 use crate::protocol::node::witness::Testimony;
 use crate::query::{Query, ReadMode};
 use crate::replica::ReplicaState;
-use crate::store::hurry::hurried;
+use crate::store::hurry::{Load, after_loading, from_memory_or_load, hurried};
 use crate::thunk::View;
 use crate::thunk::unwind::catch;
 use crate::time::Hlc;
@@ -43,6 +43,7 @@ pub struct LocalReader {
 pub struct ColdRead {
     state: Weak<dyn AnyState>,
     at: Hlc,
+    load: Option<Box<Load>>,
 }
 
 impl ColdRead {
@@ -50,14 +51,13 @@ impl ColdRead {
     /// `receiver` is dropped, and the caller asks the node.
     pub fn start<R: Send + 'static>(self, query: Query, receiver: R, is_wanted: fn(&R) -> bool, send: fn(R, Page)) {
         let Some(state) = self.state.upgrade() else { return };
-        let threads = state
-            .pipeline()
-            .disk_threads
-            .get()
-            .expect("without them, reads wait themselves");
+        let Some(threads) = state.pipeline().disk_threads.get() else {
+            return;
+        };
         (threads.spawn)(Box::new(move || {
             let state = self.state.upgrade().filter(|_| is_wanted(&receiver));
-            if let Some(page) = state.and_then(|state| state.await_slice(self.at, &query)) {
+            if let Some(page) = state.and_then(|state| after_loading(self.load, || state.await_slice(self.at, &query)))
+            {
                 send(receiver, page);
             }
         }));
@@ -158,9 +158,10 @@ impl LocalReader {
     pub(crate) fn read_from_memory(&self, mode: ReadMode, query: &Query) -> Option<Result<Page, ColdRead>> {
         let at = self.snapshot(mode).filter(|_| query.parts() <= QUERY_PARTS_MAX)?;
         let state = self.state.upgrade()?;
-        match state.pipeline().unless_cold(true, || state.read_slice(at, query)) {
-            Some(page) => page.map(Ok),
-            None => Some(Err(ColdRead {
+        match from_memory_or_load(|| state.read_slice(at, query)) {
+            Ok(page) => page.map(Ok),
+            Err(load) => Some(Err(ColdRead {
+                load,
                 state: Weak::clone(&self.state),
                 at,
             })),

@@ -8,6 +8,7 @@
 
 pub(super) mod inquiry;
 pub(super) mod local;
+mod pages;
 mod scrub;
 #[cfg(test)]
 mod tests;
@@ -20,7 +21,7 @@ use super::messages::{DiskRead, Done, Question, RepairEvent, Report};
 use super::peer::RepairMessage;
 use super::quota::ledger::{AnswerLedger, HeldBytes};
 use super::quota::share::ClientShare;
-use super::state::pages::{Pages, part_of, refused};
+use super::state::pages::{part_of, refused};
 use super::state::pieces::Pieces;
 use super::state::shared::Shared;
 use super::state::snapshot::Snapshot;
@@ -36,6 +37,7 @@ use crate::thunk::Registry;
 use crate::time::Hlc;
 use crate::transaction::Outcome;
 use inquiry::Inquiries;
+use pages::Pages;
 use scrub::Scrub;
 use watches::{Course, Watches};
 

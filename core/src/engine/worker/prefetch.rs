@@ -24,11 +24,14 @@ use crate::transaction::Versioned;
 /// thread without waiting. From now on the shell also gets [`Done::Cold`](crate::engine::Done::Cold).
 pub fn use_disk_threads<S: ReplicaState + 'static>(
     worker: &Worker<S>,
+    may_prefetch: bool,
     spawn: impl Fn(DiskJob) + Send + Sync + 'static,
 ) {
     let shared = Arc::downgrade(&worker.shared);
     worker.shared.pipeline().disk_threads.get_or_init(|| DiskThreads {
         spawn: Box::new(spawn),
+        // Only unwinding can stop a thunk without showing it a wrong row.
+        may_prefetch: may_prefetch && cfg!(panic = "unwind"),
         prefetcher: Box::new(move || {
             let shared = Weak::clone(&shared);
             Box::new(move || shared.upgrade().iter().for_each(prefetch))
@@ -40,8 +43,7 @@ fn prefetch<S: ReplicaState>(root: &Arc<Shared<S>>) {
     let (pipeline, map) = (root.pipeline(), root.layout().map(|layout| layout.map()));
     let prefetcher = Arc::new(Prefetcher(Arc::clone(pipeline)));
     let _told = hurry::tell_of_waits(Arc::clone(&prefetcher) as _);
-    // Only unwinding can stop a thunk without showing it a wrong row.
-    while let Some((group, (at, record), upto, registry)) = prefetcher.take().filter(|_| cfg!(panic = "unwind")) {
+    while let Some((group, (at, record), upto, registry)) = prefetcher.take() {
         let Some(own) = root
             .group(group)
             .or_else(|| (group == GroupId::ROOT).then(|| Arc::clone(root)))

@@ -8,10 +8,12 @@ use std::fs::{self, TryLockError};
 use std::io;
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard, Weak};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard, Weak};
 
 use super::platform::{
-    create_private, free_bytes, is_exposed, is_in_memory, make_private, read_at, read_cached, sync_folder, write_at,
+    create_private, free_bytes, is_exposed, is_in_memory, make_private, open_files_max, read_at, read_cached,
+    sync_folder, write_at,
 };
 use super::{Disk, File, LOCK, check_name};
 use crate::names::tracing;
@@ -181,7 +183,12 @@ impl Disk for FolderDisk {
         let handle = Arc::new(FolderFile {
             path,
             is_in_memory: self.is_in_memory,
-            descriptor: RwLock::new(Descriptor { file, is_pinned: false }),
+            descriptor: RwLock::new(Descriptor {
+                file,
+                is_pinned: false,
+                spare: None,
+            }),
+            reads: AtomicU64::new(0),
             _lock: Arc::clone(&self.lock),
         });
         let mut handles = self.handles();
@@ -228,6 +235,7 @@ struct FolderFile {
     path: PathBuf,
     is_in_memory: bool,
     descriptor: RwLock<Descriptor>,
+    reads: AtomicU64,
     /// No other process opens the folder while this file is open.
     _lock: Arc<fs::File>,
 }
@@ -238,6 +246,28 @@ struct Descriptor {
     file: Option<fs::File>,
     /// Whether the path may no longer lead to the file.
     is_pinned: bool,
+    /// Set while the file is open again only because it is being read.
+    spare: Option<SpareDescriptor>,
+}
+
+/// One of the descriptors that a process spends on files that were set aside.
+#[derive(Debug)]
+struct SpareDescriptor;
+
+/// How many are left. Connections need the rest of the process's limit.
+static SPARE_DESCRIPTORS: LazyLock<AtomicU64> = LazyLock::new(|| AtomicU64::new(open_files_max() / 8));
+
+impl SpareDescriptor {
+    fn take() -> Option<Self> {
+        let taken = SPARE_DESCRIPTORS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        taken.ok().map(|_| Self)
+    }
+}
+
+impl Drop for SpareDescriptor {
+    fn drop(&mut self) {
+        SPARE_DESCRIPTORS.fetch_add(1, Ordering::Relaxed);
+    }
 }
 
 impl FolderFile {
@@ -247,6 +277,19 @@ impl FolderFile {
         match &self.descriptor.read().unwrap_or_else(PoisonError::into_inner).file {
             Some(file) => act(file),
             None => act(&options().open(&self.path)?),
+        }
+    }
+
+    /// Opens a file again that was set aside, if it is read often and a descriptor is spare.
+    fn note_read(&self) {
+        const READS_MIN: u64 = 4;
+        if self.reads.fetch_add(1, Ordering::Relaxed) % READS_MIN == READS_MIN - 1
+            && let Ok(mut descriptor) = self.descriptor.try_write()
+            && descriptor.file.is_none()
+            && let Some(spare) = SpareDescriptor::take()
+            && let Ok(file) = options().open(&self.path)
+        {
+            (descriptor.file, descriptor.spare) = (Some(file), Some(spare));
         }
     }
 
@@ -280,6 +323,7 @@ impl File for FolderFile {
     }
 
     fn read_at_once(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        self.note_read();
         self.with(|file| match self.is_in_memory {
             true => read_at(file, buffer, offset),
             false if read_cached(file, buffer, offset) => Ok(()),
@@ -303,7 +347,7 @@ impl File for FolderFile {
     fn set_aside(&self) {
         let mut descriptor = self.descriptor();
         if !descriptor.is_pinned {
-            descriptor.file = None;
+            (descriptor.file, descriptor.spare) = (None, None);
         }
     }
 

@@ -1,7 +1,9 @@
 //! What differs among operating systems for a [`FolderDisk`](super::FolderDisk).
 
 pub(super) use cached::{is_in_memory, read_cached};
-pub(super) use imp::{create_private, free_bytes, is_exposed, make_private, read_at, sync_folder, write_at};
+pub(super) use imp::{
+    create_private, free_bytes, is_exposed, make_private, open_files_max, read_at, sync_folder, write_at,
+};
 
 #[cfg(target_os = "linux")]
 mod cached {
@@ -68,6 +70,12 @@ mod imp {
         fs::File::open(path)?.sync_all()
     }
 
+    pub(in super::super) fn open_files_max() -> u64 {
+        rustix::process::getrlimit(rustix::process::Resource::Nofile)
+            .current
+            .unwrap_or(u64::MAX)
+    }
+
     pub(in super::super) fn free_bytes(path: &Path) -> Option<u64> {
         let found = rustix::fs::statvfs(path).ok()?;
         // Some file systems report no size at all.
@@ -113,6 +121,10 @@ mod imp {
 
     pub(in super::super) fn create_private(path: &Path) -> io::Result<()> {
         fs::create_dir(path)
+    }
+
+    pub(in super::super) fn open_files_max() -> u64 {
+        1 << 16
     }
 
     pub(in super::super) fn free_bytes(_: &Path) -> Option<u64> {

@@ -161,6 +161,7 @@ pub(super) struct BlockBuilder {
 
 impl BlockBuilder {
     /// Adds a row with this value; none is a deletion.
+    #[inline]
     pub(super) fn add(&mut self, name: &[u8], value: Option<&[u8]>) {
         let length = u16::try_from(name.len()).expect("a key has no more than 4 KiB");
         self.bytes.extend_from_slice(&length.to_le_bytes());

@@ -332,7 +332,7 @@ impl RunFile {
 
     /// The newest row of `key` at or below `at`, as its block and its position there. The key must
     /// lie between the first and the last one of the section.
-    #[inline]
+    #[inline(always)]
     pub(super) fn find(
         &self,
         section: &Arc<Section>,

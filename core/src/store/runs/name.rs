@@ -46,11 +46,12 @@ pub(in crate::store) struct RowName(Vec<u8>);
 
 impl RowName {
     /// The name of the row of `key` at `at`.
+    #[inline]
     pub(in crate::store) fn of(&mut self, key: &[u8], at: Timestamp) -> &[u8] {
         self.0.clear();
         self.0.extend_from_slice(key);
-        self.0.extend_from_slice(&at.hlc.bits().to_be_bytes());
-        self.0.extend_from_slice(&at.node.number().to_be_bytes());
+        let at = u128::from(at.hlc.bits()) << 32 | u128::from(at.node.number());
+        self.0.extend_from_slice(&at.to_be_bytes()[16 - TIMESTAMP_BYTES..]);
         &self.0
     }
 }

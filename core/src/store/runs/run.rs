@@ -94,7 +94,7 @@ impl Part {
         (u128::from(whole) * u128::from(self.bytes())).div_ceil(self.file.entry().data_bytes.into()) as u64
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn spans(&self, key: &[u8]) -> bool {
         compare_keys(self.first.as_bytes(), key).is_le() && compare_keys(key, self.last().as_bytes()).is_le()
     }

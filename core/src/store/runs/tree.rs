@@ -81,7 +81,7 @@ impl BlockTree {
         let head = head_of(key, branch.common as usize);
         let (first, span) = (descent.place * FANOUT, 1 << (height as u32 * FANOUT.ilog2()));
         let is_begun = |block| block < self.blocks && is_begun(block);
-        let mut child = branch.heads.iter().filter(|other| **other < head).count();
+        let mut child = branch.heads.partition_point(|other| *other < head);
         while branch.heads.get(child) == Some(&head) && is_begun((first + child + 1) * span) {
             child += 1;
         }
@@ -94,7 +94,12 @@ impl BlockTree {
 /// The four bytes of `key` from `from` on, with zeros behind its end.
 #[inline]
 fn head_of(key: &[u8], from: usize) -> u32 {
-    u32::from_be_bytes(std::array::from_fn(|place| key.get(from + place).copied().unwrap_or(0)))
+    let padded = || std::array::from_fn(|place| key.get(from + place).copied().unwrap_or(0));
+    u32::from_be_bytes(
+        key.get(from..)
+            .and_then(<[u8]>::first_chunk)
+            .map_or_else(padded, |head| *head),
+    )
 }
 
 #[cfg(test)]

@@ -277,6 +277,7 @@ impl FileWriter {
     }
 
     /// Gives the versions of the last key their blocks to themselves, if they fill more than one.
+    #[inline]
     fn end_chain(&mut self) -> Result<(), StoreError> {
         let blocks = self.index.name_ends.len();
         let chain = std::mem::replace(&mut self.chain_start, blocks)..blocks;

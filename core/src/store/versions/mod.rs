@@ -498,6 +498,7 @@ impl History for DiskVersions {
         self.failure().map_or(Ok(found), Err)
     }
 
+    #[inline]
     fn failure(&self) -> Option<StoreError> {
         match self.store.failure().or(self.miss.get()) {
             None => hurry::has_given_up().then(hurry::given_up),

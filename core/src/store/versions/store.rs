@@ -250,7 +250,7 @@ impl Store {
             next_number,
         };
         let result = write(&mut writing).and_then(|written| {
-            writing.merge_if_there_is_room(upkeep, (oldest, layer.bytes()))?;
+            upkeep.merge_if_there_is_room(&mut writing, (oldest, layer.bytes()))?;
             self.disk
                 .sync()
                 .map_err(|error| StoreError::of_medium(&*self.disk, &self.name, "sync the directory of", error))?;

@@ -207,6 +207,15 @@ fn rows_that_are_appended_to_tables_are_not_written_again() {
     assert!(before.is_subset(&after) && after.len() == before.len() + 48 && versions.extent().runs < 4);
 }
 
+/// The entries of the runs have the checksums that cover their files.
+#[test]
+fn the_bytes_of_format_4_stay_as_they_are() {
+    let mut versions = open(&SimulatedDisk::new(1), 3_000);
+    append(&mut versions, (1, 20));
+    let stored = crate::codec::plain_value(&versions.reader.contents().versions);
+    assert_eq!(xxhash_rust::xxh3::xxh3_64(stored.as_bytes()), 0);
+}
+
 #[test]
 fn a_cold_scan_goes_on_where_it_has_waited_and_a_read_that_gives_up_leaves_nothing() {
     let disk = SimulatedDisk::new(1);

@@ -19,7 +19,7 @@ use crate::time::Hlc;
 const MERGED_PER_BYTE: u64 = 8;
 
 /// A quiet flush merges so many times the usual bytes.
-const MERGED_WHEN_QUIET: u64 = 8;
+const MERGED_WHEN_QUIET: u64 = 4;
 
 /// While every run must be one plain file, a merge is one step. Larger ones would hold up writers.
 const PLAIN_MERGE_BYTES_MAX: u64 = 256 << 20;
@@ -63,43 +63,46 @@ pub(super) fn merges_in(runs: &[Arc<Run>]) -> impl Iterator<Item = Range<usize>>
     chunks.filter(|runs| runs.len() > 1)
 }
 
-impl Writing<'_> {
+impl Upkeep {
     /// Takes the steps that are due after a flush of `written` bytes. If there is no space for
     /// them, the flush goes on without.
     #[inline(never)]
     pub(super) fn merge_if_there_is_room(
         &mut self,
-        upkeep: &mut Upkeep,
+        writing: &mut Writing<'_>,
         (oldest, written): (Hlc, u64),
     ) -> Result<(), StoreError> {
-        let flush = self.next.state.flushes;
-        let is_surveyed = self.survey(upkeep)?;
-        if flush >= upkeep.again_from {
-            match self.take_steps(upkeep, oldest, written) {
-                Err(error) if matches!(error, StoreError::Full { .. }) || self.outlives(&error) => {
-                    upkeep.swept.clear();
-                    upkeep.again_from = flush + if error.is_damage() { 1 } else { FLUSHES_WITHOUT_MERGES };
-                    let kept = &self.before.numbers() | &self.next.numbers();
-                    RunFile::remove_others(self.disk, self.name, |number| kept.contains(&number))?;
+        let flush = writing.next.state.flushes;
+        let is_surveyed = writing.survey(self)?;
+        if flush >= self.again_from {
+            match writing.take_steps(self, oldest, written) {
+                Err(error) if matches!(error, StoreError::Full { .. }) || writing.outlives(&error) => {
+                    self.swept.clear();
+                    writing.give_up_merges(|_, _| true);
+                    self.again_from = flush + if error.is_damage() { 1 } else { FLUSHES_WITHOUT_MERGES };
+                    let kept = &writing.before.numbers() | &writing.next.numbers();
+                    RunFile::remove_others(writing.disk, writing.name, |number| kept.contains(&number))?;
                 }
                 taken => taken?,
             }
         }
         if is_surveyed {
-            upkeep.garbage.on_merged(&self.next.versions);
+            self.garbage.on_merged(&writing.next.versions);
         }
-        upkeep.swept = &upkeep.swept & &self.next.numbers();
-        self.survey(upkeep)?;
-        let (runs, dead) = (&self.next.versions, dead_samples(self.space(), Load::Quiet));
-        let has_begun = merges_in(runs).next().is_some() || !upkeep.swept.is_empty() || self.unfit_part().is_some();
-        let swept = runs.iter().filter_map(|run| upkeep.garbage.due_from(run, dead));
-        self.next.merge_from = swept
-            .chain(plan::due_from(&self.totals(), self.step_bytes_max()))
+        self.swept = &self.swept & &writing.next.numbers();
+        writing.survey(self)?;
+        let (runs, dead) = (&writing.next.versions, dead_samples(writing.space(), Load::Quiet));
+        let has_begun = merges_in(runs).next().is_some() || !self.swept.is_empty() || writing.unfit_part().is_some();
+        let swept = runs.iter().filter_map(|run| self.garbage.due_from(run, dead));
+        writing.next.merge_from = swept
+            .chain(plan::due_from(&writing.totals(), writing.step_bytes_max()))
             .chain(has_begun.then_some(Hlc::ZERO))
             .min();
         Ok(())
     }
+}
 
+impl Writing<'_> {
     /// Samples the runs that are not about to change. Returns `false` if damage has prevented that.
     fn survey(&self, Upkeep { garbage, swept, .. }: &mut Upkeep) -> Result<bool, StoreError> {
         let runs = &self.next.versions;
@@ -145,7 +148,7 @@ impl Writing<'_> {
         let settled = self.settle_erasures(oldest);
         self.unless_outlived(settled)?;
         self.rewrite_outcomes()?;
-        self.give_up_stuck_merges();
+        self.give_up_merges(|writing, runs| !writing.can_merge(runs));
         while self.merged_bytes < bytes_max
             && let Some(step) = self.next_step(upkeep, (oldest, load))?
         {
@@ -179,8 +182,8 @@ impl Writing<'_> {
     }
 
     /// Leaves runs as they are if their merge lacks space or a block, so that they can be swept.
-    fn give_up_stuck_merges(&mut self) {
-        let stuck = merges_in(&self.next.versions).filter(|runs| !self.can_merge(runs.clone()));
+    fn give_up_merges(&mut self, is_stuck: impl Fn(&Self, Range<usize>) -> bool) {
+        let stuck = merges_in(&self.next.versions).filter(|runs| is_stuck(self, runs.clone()));
         for position in Vec::from_iter(stuck.flatten()) {
             let run = &mut self.next.versions[position];
             *run = Run::new(run.parts().to_vec(), false).expect("it has parts");

@@ -10,7 +10,7 @@ use super::geometry::Geometry;
 use super::reader::Reader;
 use crate::time::Hlc;
 
-/// Further files of versions are opened for each read, since a process can have only so many open.
+/// Further files of versions are set aside, since a process can have only so many open.
 pub(super) const FILES_OPEN_MAX: usize = 32;
 
 /// The content that a flush is about to leave.

@@ -24,7 +24,7 @@ impl Host {
     pub(super) fn start_disk_threads(&mut self, outside: &Outside) {
         if let Some(running) = self.running.as_mut().filter(|_| outside.cold.is_some()) {
             let ((spawned, jobs), questions) = (channel(), Vec::new());
-            use_disk_threads(&running.stores.worker, move |job| drop(spawned.send(job)));
+            use_disk_threads(&running.stores.worker, true, move |job| drop(spawned.send(job)));
             running.desk.disk_threads = Some(DiskThreads { jobs, questions });
             make_cold(self.storage.disk());
         }

@@ -27,6 +27,7 @@ pub type DiskJob = Box<dyn FnOnce() + Send>;
 
 pub(crate) struct DiskThreads {
     pub(crate) spawn: Box<dyn Fn(DiskJob) + Send + Sync>,
+    pub(crate) may_prefetch: bool,
     /// Makes the job of a prefetcher.
     pub(crate) prefetcher: Box<dyn Fn() -> DiskJob + Send + Sync>,
 }
@@ -80,7 +81,7 @@ impl Drop for Prefetcher {
 /// For the threads that evaluate.
 impl Waiter for Pipeline {
     fn set_waiting(&self, is_waiting: bool) {
-        if is_waiting && self.disk_threads.get().is_some() {
+        if is_waiting && self.disk_threads.get().is_some_and(|threads| threads.may_prefetch) {
             let mut line = self.line();
             line.prefetch.records = RECORDS_PER_WAIT;
             self.call_prefetchers(line);

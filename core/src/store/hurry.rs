@@ -9,7 +9,8 @@
 //! | [`hurried`] | the engine's thread | gives up, and so it does if it takes long |
 //!
 //! While a read has given up, the versions report a failure on its thread alone. So nothing is kept
-//! of what it has found. Bytes that were waited for are checked by the next attempt, like any others.
+//! of what it has found. Bytes that were waited for are checked by the next attempt, like any
+//! others.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -133,8 +134,8 @@ impl Load {
     }
 }
 
-/// Repeats `read` until it has all that it needs of the disk, and waits between the attempts. Within
-/// one of the other modes, it only calls `read`.
+/// Repeats `read` until it has all that it needs of the disk, and waits between the attempts.
+/// Within one of the other modes, it only calls `read`.
 #[inline(always)]
 pub(crate) fn patiently<T>(mut read: impl FnMut() -> T) -> T {
     if left().is_some() {

@@ -21,7 +21,8 @@ use crate::time::Timestamp;
 use crate::transaction::Versioned;
 
 /// Gives a worker's process threads that wait for the disk. `spawn` must start a job on another
-/// thread without waiting. From now on the shell also gets [`Done::Cold`](crate::engine::Done::Cold).
+/// thread without waiting. From now on the shell also gets
+/// [`Done::Cold`](crate::engine::Done::Cold).
 pub fn use_disk_threads<S: ReplicaState + 'static>(
     worker: &Worker<S>,
     may_prefetch: bool,

@@ -171,7 +171,8 @@ impl RunFile {
         Ok(Self::new(entry, path, file, index, Arc::clone(cache)))
     }
 
-    /// Removes the files of runs beside the file `owner` from `disk`, except those that `is_kept` names.
+    /// Removes the files of runs beside the file `owner` from `disk`, except those that `is_kept`
+    /// names.
     pub(in crate::store) fn remove_others(
         disk: &dyn Disk,
         owner: &str,

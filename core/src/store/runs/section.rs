@@ -121,7 +121,8 @@ impl Section {
         })
     }
 
-    /// Decodes the index of the blocks in the bytes `data` of a file, or says what is wrong with it.
+    /// Decodes the index of the blocks in the bytes `data` of a file, or says what is wrong with
+    /// it.
     pub(super) fn decode(bytes: &[u8], first_block: usize, data: Range<u64>) -> Result<Self, String> {
         let index: Index = codec::decode_verified(bytes).map_err(|error| error.to_string())?;
         Some(index)

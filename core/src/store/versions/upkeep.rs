@@ -216,7 +216,8 @@ impl Writing<'_> {
         }
         Ok(
             match self.parts().find(|(_, part)| upkeep.swept.contains(&part.number())) {
-                // Only the first step may use the reserve of a full disk, which the commit gives back.
+                // Only the first step may use the reserve of a full disk, which the commit gives
+                // back.
                 Some((_, part)) if self.merged_bytes > 0 && !self.has_room_for(part) => None,
                 Some((run, part)) => {
                     let mut step = self.step_of_part(run, part);

@@ -376,7 +376,7 @@ return await this.#fetch("POST",path,"outcome")}catch(error){throw error instanc
 400?unknown(id,error):error}}async#request(url,init){const headers=new Headers(this.headers);new Headers(
 init.headers).forEach((value,name)=>{headers.set(name,value)});const response=await fetch(url,{...init,
 headers});this.#clock.learn(response);this.#asksForIds||=response.headers.get("plimsoll-ids")==="ask";
-return response}async#idFor(thunk,args){const body=stringify2({call:thunk,arguments:args});const headers={
+return response}async#idFor(thunk,args){const body=stringify2({call:thunk,arguments:args})??null;const headers={
 "Content-Type":"application/json"};return this.#race(async(node,signal)=>{const response=await this.#request(
 node+"/v1/ids",{method:"POST",body,headers,signal});if(response.status<400||response.status>=500){return(await expectJson(
 response,"id")).id}await response.body?.cancel();return void 0})}#failure(cause){if(cause instanceof

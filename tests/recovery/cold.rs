@@ -94,7 +94,7 @@ async fn every_kind_of_read_finds_cold_rows_and_the_directory_is_free_after_a_sh
             let (strict, table) = (ReadMode::Strict, Note::TABLE);
             join_all((30..ROWS).step_by(37).map(async |id| match kind {
                 0 => assert_eq!(db.row(strict, table, id).await.unwrap().unwrap().id, id),
-                1 => assert_eq!(db.query(&owner_of(id)).await.unwrap().output, id % 10),
+                1 => assert_eq!(db.query(&owner_of(id)).await.unwrap(), id % 10),
                 2 => assert_eq!(db.submit(&edit(id)).await.unwrap().output, 1),
                 3 => {
                     let rows = db

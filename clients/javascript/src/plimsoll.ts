@@ -388,7 +388,7 @@ export class Plimsoll {
 
   /** Returns an id that keeps a call within its group, unless the call itself is at fault. */
   async #idFor(thunk: string, args: unknown): Promise<string | undefined> {
-    const body = stringify({ call: thunk, arguments: args });
+    const body = stringify({ call: thunk, arguments: args }) ?? null;
     const headers = { "Content-Type": "application/json" };
     return this.#race(async (node, signal) => {
       const response = await this.#request(node + "/v1/ids", { method: "POST", body, headers, signal });

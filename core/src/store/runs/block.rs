@@ -129,6 +129,7 @@ impl Block {
     }
 
     /// How many rows from the first one on satisfy `is_before`. No row behind them may satisfy it.
+    #[inline]
     pub(super) fn count_while(&self, is_before: impl Fn(&[u8]) -> bool) -> usize {
         let (ends, _) = self.bytes[self.bytes.len() - (self.rows + 1) * NUMBER_BYTES..].as_chunks();
         count_while(self.rows, |place| {

@@ -71,7 +71,7 @@ pub(in crate::store) fn compare(left: &[u8], right: &[u8]) -> Ordering {
 }
 
 /// Whether a name is not above that of `key` at `at`.
-#[inline]
+#[inline(always)]
 pub(super) fn is_upto(name: &[u8], key: &[u8], at: Timestamp) -> bool {
     let (own_key, own_at) = cut(name);
     compare_keys(own_key, key)

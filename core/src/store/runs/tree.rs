@@ -72,7 +72,7 @@ impl BlockTree {
     ///
     /// `is_begun` must hold for blocks that begin below `key`, and for none that begins above it.
     /// It is asked only where four bytes do not decide.
-    #[inline]
+    #[inline(always)]
     pub(super) fn descend(&self, descent: &mut Descent, key: &[u8], is_begun: impl Fn(usize) -> bool) -> bool {
         let Some(height) = descent.height.checked_sub(1) else {
             return false;
@@ -82,8 +82,16 @@ impl BlockTree {
         let (first, span) = (descent.place * FANOUT, 1 << (height as u32 * FANOUT.ilog2()));
         let is_begun = |block| block < self.blocks && is_begun(block);
         let mut child = branch.heads.partition_point(|other| *other < head);
-        while branch.heads.get(child) == Some(&head) && is_begun((first + child + 1) * span) {
-            child += 1;
+        // Below a node that spans several tables, many children have the same four bytes.
+        if branch.heads.get(child) == Some(&head) {
+            let mut end = branch.heads.partition_point(|other| *other <= head);
+            while child < end {
+                let middle = child.midpoint(end);
+                match is_begun((first + middle + 1) * span) {
+                    true => child = middle + 1,
+                    false => end = middle,
+                }
+            }
         }
         let place = first + child;
         *descent = Descent { height, place };

@@ -401,11 +401,11 @@ fn versions_are_read_and_later_ones_refused() {
     let database = Builder::new().create_with_backend(backend).expect("it is sound");
     let transaction = database.begin_write().expect("a sound disk");
     let mut table = transaction.open_table(meta).expect("it is there");
-    table.insert("format", &4_u32.to_be_bytes()[..]).expect("a sound disk");
+    table.insert("format", &5_u32.to_be_bytes()[..]).expect("a sound disk");
     drop(table);
     transaction.commit().expect("a sound disk");
     drop(database);
-    assert_is_later(open_versions(&disk), "/versions-a", (4, 3));
+    assert_is_later(open_versions(&disk), "/versions-a", (5, 4));
 }
 
 /// Format 1 had its rows in the database itself, and did not say what was submitted under an id.

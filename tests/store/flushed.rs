@@ -463,7 +463,7 @@ fn keys_that_were_fetched_together_read_as_in_memory_at_every_snapshot() {
 /// There is more to merge than goes with one flush.
 #[test]
 fn a_merge_that_takes_several_flushes_loses_nothing() {
-    const ROWS: u32 = 80;
+    const ROWS: u32 = 120;
     let medium = Memory::default();
     let mut versions = open(&medium);
     let key = |number: u32| Key::new(number.to_be_bytes());

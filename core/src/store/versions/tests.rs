@@ -163,9 +163,14 @@ fn a_crash_at_any_step_of_the_first_merge_of_plain_runs_and_of_later_ones_leaves
     let plain = versions.reader.numbers();
     versions.allow_dividing();
     let mut within_plain_file = 0;
-    for _ in 0..8 {
+    for round in 0..40 {
+        if round >= 8 && versions.reader.numbers().is_disjoint(&plain) {
+            break;
+        }
         let before = versions.flushed();
-        play.write(&mut versions);
+        if round < 8 {
+            play.write(&mut versions);
+        }
         disk.record();
         flush(&mut versions);
         for moment in disk.recorded() {
@@ -177,7 +182,8 @@ fn a_crash_at_any_step_of_the_first_merge_of_plain_runs_and_of_later_ones_leaves
                 usize::from(parts.any(|part| plain.contains(&part.number()) && part.trimmed_bytes() > 0));
         }
     }
-    assert!(within_plain_file > 0 && versions.reader.numbers().is_disjoint(&plain));
+    assert!(within_plain_file > 0);
+    assert!(versions.reader.numbers().is_disjoint(&plain));
 }
 
 /// Appends `rows` to each of two tables in each of so many flushes.
@@ -213,7 +219,10 @@ fn the_bytes_of_format_4_stay_as_they_are() {
     let mut versions = open(&SimulatedDisk::new(1), 3_000);
     append(&mut versions, (1, 20));
     let stored = crate::codec::plain_value(&versions.reader.contents().versions);
-    assert_eq!(xxhash_rust::xxh3::xxh3_64(stored.as_bytes()), 0);
+    assert_eq!(
+        xxhash_rust::xxh3::xxh3_64(stored.as_bytes()),
+        18_001_841_092_820_092_818
+    );
 }
 
 #[test]

@@ -37,6 +37,7 @@ pub use crate::replica::inspection::{Depth, Inspection, missing, open_verified};
 pub use crate::replica::repair::{OTHER_CODE, lost, repair_versions};
 pub use crate::replica::salvage::{LogDamage, salvage};
 pub use crate::store::disk::stray::{is_empty_directory, is_stray_file};
+pub use crate::table::deletion::DeleteLater;
 pub use crate::thunk::administer::Administer;
 pub use crate::thunk::job::MAINTENANCE_PREFIX;
 pub use crate::thunk::protected::is_protected;

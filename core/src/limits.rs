@@ -394,6 +394,13 @@ const _: () = assert!(APPEND_BYTES_MAX + CONTRIBUTION_BYTES_MAX < FRAME_BYTES_MA
 /// Bytes of the encoded thunk of a scheduled transaction. Beyond that, scheduling it fails.
 pub const JOB_ARGUMENTS_BYTES_MAX: usize = VALUE_BYTES_MAX / 4;
 
+/// Rows that one batch of `delete_later` deletes. Further ones are left to the next batch. Logged
+/// batches depend on this number and the next, so a change needs a new version of their thunk.
+pub(crate) const DELETION_BATCH_ROWS_MAX: usize = 256;
+
+/// The cost at which a batch of `delete_later` takes no further row.
+pub(crate) const DELETION_BATCH_COST: u64 = 1 << 20;
+
 /// Scheduled transactions that a node submits at a time. Further ones wait until those have ended.
 pub const JOBS_IN_ROUND_MAX: usize = 512;
 

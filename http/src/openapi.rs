@@ -14,9 +14,10 @@ use crate::schema::Schemas;
 const FIXED: &str = include_str!("openapi.json");
 
 /// Thunks by which clients in Rust make staged transactions, and what has paths of its own.
-const INNER: [&str; 7] = [
+const INNER: [&str; 8] = [
     Level::THUNK,
     <plimsoll_core::internal::Administer as plimsoll::thunk::Thunk>::NAME,
+    plimsoll_core::internal::DeleteLater::NAME,
     Wrapped::NAME,
     Guarded::NAME,
     Refuse::NAME,

@@ -1,5 +1,6 @@
 //! The indexes of a derived row: `#[row(index)]`, `#[row(unique)]` and `#[row(expires)]` on its fields,
-//! and `#[row(index(a, b))]` and `#[row(unique(a, b))]` on the struct.
+//! and `#[row(index(a, b))]` and `#[row(unique(a, b))]` on the struct. On a list,
+//! `#[row(index(each))]` gives each element an entry.
 
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
@@ -24,6 +25,8 @@ pub(crate) struct Index {
     version: u16,
     /// Whether a row with `None` in one of the fields has no entry.
     is_sparse: bool,
+    /// Whether the field is a list, of which each element has an entry.
+    is_of_each: bool,
     is_retired: bool,
 }
 
@@ -41,6 +44,7 @@ impl Index {
             fields,
             version: 0,
             is_sparse: false,
+            is_of_each: false,
             is_retired: false,
         })
     }
@@ -84,11 +88,17 @@ impl Indexes {
                     .ident
                     .clone()
                     .ok_or_else(|| wrong("an indexed field needs a name"))?;
-                if !index.fields.is_empty() {
-                    return Err(wrong("declare an index of several fields on the struct"));
+                let is_of_each = matches!(&index.fields[..], [word] if word == "each");
+                if !index.fields.is_empty() && !is_of_each {
+                    return Err(wrong(
+                        "declare an index of several fields on the struct, or write `index(each)` for a list",
+                    ));
+                } else if is_of_each && (index.kind == "expires" || index.is_sparse) {
+                    return Err(wrong("`each` cannot be combined with `expires` or `sparse`"));
                 }
                 all.push(Index {
                     fields: vec![name],
+                    is_of_each,
                     ..index
                 });
             }
@@ -117,24 +127,30 @@ impl Indexes {
         let names: Vec<_> = fields.iter().map(|name| name.unraw().to_string()).collect();
         let constant = format_ident!("BY_{}", names.join("_").to_uppercase());
         let name = format!("{}.by-{}", table.value(), names.join("-").replace('_', "-"));
-        let values = quote!(#(::plimsoll::table::TableKey::borrowed(&row.#fields)),*);
+        let (components, values) = match index.is_of_each {
+            true => (
+                quote!(#(<#types as ::core::iter::IntoIterator>::Item)*),
+                quote!(::plimsoll::table::TableKey::borrowed(element)),
+            ),
+            false => (
+                quote!(#(#types),*),
+                quote!(#(::plimsoll::table::TableKey::borrowed(&row.#fields)),*),
+            ),
+        };
         let own = quote!(::plimsoll::table::Row::key(row));
         let (entry, mut rule) = match (kind.to_string().as_str(), &fields[..]) {
             (_, []) => return wrong("name the fields of the index, as in `index(city, age)`"),
             ("index", _) => (
-                quote!((#(#types,)* #key)),
+                quote!((#components, #key)),
                 quote!(entries.add(Self::#constant, (#values, #own));),
             ),
-            ("unique", [_]) => (
-                quote!(#(#types)*),
-                quote!(entries.unique(Self::#constant, #values, &());),
-            ),
+            ("unique", [_]) => (components, quote!(entries.unique(Self::#constant, #values, &());)),
             ("unique", _) => (
-                quote!((#(#types),*)),
+                quote!((#components)),
                 quote!(entries.unique(Self::#constant, (#values), &());),
             ),
             ("expires", [end]) => (
-                quote!((#(#types,)* #key)),
+                quote!((#components, #key)),
                 quote!(entries.ends(Self::#constant, row.#end, #own);),
             ),
             ("expires", _) => return wrong("a row expires by one field"),
@@ -144,6 +160,9 @@ impl Indexes {
                 ));
             }
         };
+        if index.is_of_each {
+            rule = quote!(for element in ::core::iter::IntoIterator::into_iter(#(&row.#fields)*) { #rule });
+        }
         if index.is_sparse {
             let optional: Vec<_> = fields
                 .iter()
@@ -163,8 +182,10 @@ impl Indexes {
         });
         self.rules.push(rule);
         // The kind is part of the version, so that the index is built again when that changes.
-        let of_kind =
-            u32::from(kind == "unique") + 2 * u32::from(kind == "expires") + (u32::from(index.is_sparse) << 20);
+        let of_kind = u32::from(kind == "unique")
+            + 2 * u32::from(kind == "expires")
+            + (u32::from(index.is_sparse) << 20)
+            + (u32::from(index.is_of_each) << 21);
         let version = 4 * u32::from(index.version) + of_kind;
         let retired = index.is_retired.then(|| quote!(.retired()));
         self.declared.push(quote!(Self::#constant.index(#version) #retired));

@@ -112,6 +112,21 @@ fn what_is_no_row() {
             "Order",
             "a row must be a struct",
         ),
+        (
+            "#[row(table = \"t\", key = id)] struct T { id: u64, #[row(index(every))] all: Vec<Hlc> }",
+            "index",
+            "`index(each)` for a list",
+        ),
+        (
+            "#[row(table = \"t\", key = id)] struct T { id: u64, #[row(expires(each))] all: Vec<Hlc> }",
+            "expires",
+            "cannot be combined",
+        ),
+        (
+            "#[row(table = \"t\", key = id)] struct T { id: u64, #[row(index(each), sparse)] all: Vec<Hlc> }",
+            "index",
+            "cannot be combined",
+        ),
     ] {
         check(input, row::expand(tokens(input)), place, told);
     }

@@ -12,6 +12,7 @@ use plimsoll_sim::{Kit, bundled, swarm};
 use plimsoll_workload::WorkloadKind;
 use plimsoll_workload::random::Seed;
 
+use crate::boards::{check_boards, with_boards};
 use crate::partitions::{PRICES, build, check_books};
 use crate::{chosen_seeds, some_of};
 
@@ -82,13 +83,14 @@ impl Draw {
 
     fn kit(self) -> Kit {
         let watched = |kit: Kit| kit.weighted(2, |random| set_watched(random.below(12), random.below(8)));
-        let mut kit = watched(build::<false>());
+        let mut kit = watched(with_boards(build::<false>()));
         if self.deploys {
-            kit = kit.deploying(watched(build::<true>()));
+            kit = kit.deploying(watched(with_boards(build::<true>())));
         }
         let drawn = self.scenario();
         with_features(kit, self.features)
             .fail_on_stall()
+            .at_end("the boards agree", |state, _| check_boards(state))
             .at_end("the books agree", |state, _| check_books(state))
             .scenario(move |scenario| {
                 (scenario.world, scenario.faults) = (drawn.world.clone(), drawn.faults.clone());

@@ -10,6 +10,7 @@ use std::ops::Bound;
 use plimsoll::client::admit;
 use plimsoll::codec::encode_value;
 use plimsoll::prelude::*;
+use plimsoll::schedule::JOBS;
 use plimsoll::table::Definition;
 use plimsoll::table::catalog::{TABLES, TableState};
 use plimsoll::thunk::{Portion, Put, Registry, View, Wrapped};
@@ -64,6 +65,17 @@ impl Stepped {
             self.batch(table);
         }
         self.state(table).problems.pop().map_or(Ok(()), Err)
+    }
+
+    /// Runs one job of a built-in thunk, and returns whether there was one. One that fails stays.
+    pub(crate) fn run_job<T: Thunk>(&mut self) -> Result<bool, String> {
+        let mut jobs = self.rows.iter().flat_map(|(key, value)| JOBS.decode_row(key, value));
+        let Some((id, job)) = jobs.find(|(_, job)| job.name == T::NAME) else {
+            return Ok(false);
+        };
+        self.evaluate(&Registry::with_builtins(), ThunkId::of::<T>(), job.arguments)?;
+        self.rows.remove(&JOBS.key(id));
+        Ok(true)
     }
 
     pub(crate) fn state(&self, table: &Definition) -> TableState {

@@ -14,6 +14,7 @@ mod expiry;
 mod golden;
 mod index;
 mod laws;
+mod lists;
 mod live;
 pub(crate) mod look_alikes;
 mod model;

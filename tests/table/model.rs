@@ -1,5 +1,5 @@
-//! Random writes, expiry, deploys with other types and indexes, and crashes, against a plain map.
-//! After each step every reader must agree with the map at its own timestamp.
+//! Random writes, deletions in batches, expiry, deploys with other types and indexes, and crashes,
+//! against a plain map. After each step every reader must agree with it at its own timestamp.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,6 +7,7 @@ use std::time::Duration;
 use plimsoll::prelude::*;
 use plimsoll::table::{Definition, IndexedTable, Taken};
 use plimsoll::time::Hlc;
+use plimsoll_core::internal::DeleteLater;
 use rand::SeedableRng;
 use rand_xoshiro::Xoshiro256PlusPlus;
 use serde::de::DeserializeOwned;
@@ -95,9 +96,24 @@ fn apply<S: Schema>(tx: &mut Evaluation<'_>, writes: &[(u64, Option<Fact>)]) -> 
             None => S::TABLE.delete(tx, *id)?,
         }
     }
-    S::TABLE
-        .scan(tx, &S::TABLE.all(), usize::MAX, Direction::Backward)
-        .map(facts)
+    let seen = facts(S::TABLE.scan(tx, &S::TABLE.all(), usize::MAX, Direction::Backward)?);
+    let names = BY_NAME.range("n"..);
+    let expected = BTreeMap::from_iter(seen.iter().map(|(id, fact)| (fact.0.as_str(), *id))).split_off("n");
+    assert_eq!(S::TABLE.count(tx, &names, 3)?, expected.len().min(3));
+    assert_eq!(
+        S::TABLE.keys_by(tx, &names, 9, Direction::Forward)?,
+        Vec::from_iter(expected.into_values())
+    );
+    Ok(seen)
+}
+
+fn delete_later<S: Schema>(tx: &mut Evaluation<'_>, range: KeyRange) -> Result<(), Abort> {
+    S::TABLE.delete_later(tx, range)
+}
+
+#[thunk]
+fn purge(tx: &mut Evaluation<'_>, version: u8, range: KeyRange) -> Result<(), Abort> {
+    with_schema!(version, delete_later(tx, range))
 }
 
 /// Returns all rows as the thunk then sees them.
@@ -160,6 +176,12 @@ async fn compare<S: Schema>(database: &Plimsoll, model: &Facts) {
             .iter()
             .any(|index| index.name == BY_GROUP.name() && index.is_ready);
     assert_eq!(by_group.is_ok(), S::GROUP.is_some() && is_built);
+    let count = snapshot.count(S::TABLE, everything(S::TABLE.all())).await;
+    assert_eq!(count.unwrap(), expected.len());
+    let keys = snapshot
+        .keys_by(S::TABLE, Scan::backward(BY_GROUP.between((20,)..=(90,)), 100))
+        .await;
+    assert_eq!(keys.is_ok(), by_group.is_ok());
     if is_built {
         let entries = database.rows(mode, BY_GROUP, everything(BY_GROUP.all())).await.unwrap();
         let mut wanted: Vec<_> = expected
@@ -168,6 +190,11 @@ async fn compare<S: Schema>(database: &Plimsoll, model: &Facts) {
             .collect();
         wanted.sort_unstable();
         assert_eq!(entries, wanted);
+        let within = wanted.iter().rev().filter(|((group, _), ())| (20..=90).contains(group));
+        assert_eq!(
+            keys.unwrap_or_default(),
+            Vec::from_iter(within.map(|((_, id), ())| *id).take(100))
+        );
     }
 }
 
@@ -177,7 +204,7 @@ async fn run(seed: u64) {
         builder()
             .folder(folder.path())
             .evaluate_once()
-            .thunk::<Change>()
+            .thunks::<(Change, Purge)>()
             .table(with_schema!(version, definition()))
             .open()
     };
@@ -190,6 +217,17 @@ async fn run(seed: u64) {
     database.submit(&change(1, all)).await.unwrap();
     let (mut refused, mut expired) = (0, 0);
     for step in 1..=80 {
+        // Every other deletion meets a crash and a deploy.
+        let purges = step % 10 == 0;
+        if purges {
+            let first = random.random_range(100..390_u64);
+            let range = match random.random() {
+                true => One::TABLE.range(first..first + 6),
+                false => BY_NAME.range(first.to_string().as_str()..(first + 6).to_string().as_str()),
+            };
+            model.retain(|id, fact| !range.contains(&One::TABLE.key(*id)) && !range.contains(&BY_NAME.key(&fact.0)));
+            database.submit(&purge(version, range)).await.unwrap();
+        }
         if step % 20 == 10 || random.random_bool(0.05) {
             // A conversion may go only once the rows are converted, and version 4 has none from 2.
             if version == 3 {
@@ -199,6 +237,13 @@ async fn run(seed: u64) {
             database.stop_replica(1).await.unwrap();
             drop(database);
             database = open(version).await.unwrap();
+        }
+        if purges {
+            until("the deletion ends", async || {
+                let jobs = super::all(&database, plimsoll::schedule::JOBS).await;
+                jobs.iter().all(|(_, job)| job.name != DeleteLater::NAME)
+            })
+            .await;
         }
         let id = [random.random_range(0..8), random.random_range(100..400)][usize::from(random.random_bool(0.3))];
         let end = now(&database)

@@ -11,7 +11,7 @@ use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::RECORD_BYTES_MAX;
 use crate::protocol::node::Node;
 use crate::query::{Query, ReadMode};
-use crate::table::{Indexing, KeyType, Table, TableKey, range_of};
+use crate::table::{Indexing, KeyType, RowError, Table, TableKey, range_of};
 use crate::thunk::{Effects, QueryFn, Registry, Resolution};
 use crate::time::Hlc;
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction};
@@ -21,6 +21,7 @@ pub use crate::client::live::{Due, Subscriptions};
 pub use crate::client::live_results::{Fingerprint, LiveResults, Update};
 pub use crate::engine::state::confined::may_read;
 pub use crate::protocol::node::witness::{Present, Testimony};
+pub use crate::table::key_scan::KeyScan;
 pub use crate::table::walk::{Filling, Found, Stuck, Walk};
 pub use crate::thunk::query::{Basis, Queried, first_expiry, query_id};
 
@@ -149,4 +150,10 @@ pub fn remove_detail(outcome: &mut Outcome) {
             }
         }
     }
+}
+
+/// Fails for a range of one of the table's indexes.
+#[inline]
+pub fn check_not_of_index<K, V, I>(table: &Table<K, V, I>, range: &KeyRange) -> Result<(), RowError> {
+    table.check_not_of_index(range)
 }

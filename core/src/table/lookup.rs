@@ -145,7 +145,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         Ok(filling.page)
     }
 
-    fn lookup(&self, evaluation: &Evaluation<'_>, entry: &Key) -> Result<Lookup, Abort> {
+    pub(super) fn lookup(&self, evaluation: &Evaluation<'_>, entry: &Key) -> Result<Lookup, Abort> {
         let lookup = Lookup::new(self.name, entry);
         match lookup.check(catalog::indexes_of(evaluation, self.name).as_deref()) {
             Ok(()) => Ok(lookup),

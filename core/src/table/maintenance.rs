@@ -44,7 +44,7 @@ const FILLED_AT_ONCE: Portion = Portion {
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// After a restart timestamps lead the clock for some seconds, which a batch must not wait out.
-const BACKDATED: Duration = Duration::from_secs(5);
+pub(super) const BACKDATED: Duration = Duration::from_secs(5);
 
 /// How many problems are named.
 const PROBLEMS_MAX: usize = 10;

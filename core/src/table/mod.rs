@@ -70,10 +70,12 @@ mod conversions;
 mod cursor;
 pub(crate) mod declaration;
 mod definition;
+pub(crate) mod deletion;
 mod entries;
 mod evolution;
 pub mod index;
 pub mod key;
+pub(crate) mod key_scan;
 mod key_type;
 mod lookup;
 mod maintenance;
@@ -316,6 +318,22 @@ impl<K, V, I> Table<K, V, I> {
         })
     }
 
+    /// Fails for a range of one of the table's indexes, where a scan would find no rows.
+    #[inline]
+    pub(crate) fn check_not_of_index(&self, range: &KeyRange) -> Result<(), RowError> {
+        let start = range.start().as_bytes();
+        let has_start =
+            |index: &&Index| start.get(index.name.len()) == Some(&NAME_END) && start.starts_with(index.name.as_bytes());
+        self.declared.iter().find(has_start).map_or(Ok(()), |index| {
+            Err(RowError::Index {
+                table: self.name,
+                index: index.name.to_owned(),
+                why: "this method takes a range of the table itself; use `scan_by` in a thunk or query, and \
+                      `rows_by` elsewhere",
+            })
+        })
+    }
+
     /// The range of all keys of the table.
     pub fn all(&self) -> KeyRange {
         KeyRange::prefix(self.first())
@@ -373,6 +391,28 @@ impl<K: TableKey, V, I> Table<K, V, I> {
         self.begin(&mut bytes);
         components.encode_prefix(&mut bytes);
         KeyRange::prefix(Key::new(bytes))
+    }
+
+    /// The rows whose first components lie within these bounds, whatever their other components
+    /// are: `BY_DUE.between(..=(now,))` of a `Table<(Hlc, u64), _>`. Each bound is written as for
+    /// [`prefix`](Table::prefix), and a missing one is that end of the table.
+    pub fn between<P: PrefixOf<K> + Clone>(&self, bounds: impl RangeBounds<P>) -> KeyRange {
+        let end_of = |range: KeyRange| range.end().expect("the name of a table has a successor").clone();
+        let start = match bounds.start_bound().map(|start| self.prefix(start.clone())) {
+            Bound::Included(rows) => rows.start().clone(),
+            Bound::Excluded(rows) => end_of(rows),
+            Bound::Unbounded => self.first(),
+        };
+        let end = match bounds.end_bound().map(|end| self.prefix(end.clone())) {
+            Bound::Included(rows) => end_of(rows),
+            Bound::Excluded(rows) => rows.start().clone(),
+            Bound::Unbounded => end_of(self.all()),
+        };
+        // Readers tell the table by the start, which lies outside it after the greatest component.
+        match self.all().contains(&start) {
+            true => KeyRange::new(start, end),
+            false => KeyRange::new(self.first(), self.first()),
+        }
     }
 
     /// The typed key of a row.

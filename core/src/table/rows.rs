@@ -106,7 +106,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
     /// # Errors
     ///
     /// No declared range covers `range`, or one of the rows does not belong to this table or is not
-    /// of its types.
+    /// of its types. A range of an index needs [`scan_by`](Table::scan_by).
     pub fn scan(
         &self,
         evaluation: &mut Evaluation<'_>,
@@ -114,6 +114,12 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         limit: usize,
         direction: Direction,
     ) -> Result<Vec<(K, V)>, Abort> {
+        // Below level 5 such a scan succeeds while it finds nothing, and logs may hold one.
+        if let Err(error) = self.check_not_of_index(range)
+            && codec::is_revised()
+        {
+            return Err(error.into());
+        }
         let (mut rows, mut rest) = (Vec::new(), range.clone());
         loop {
             let missing = limit - rows.len();

@@ -184,6 +184,7 @@ impl<'a> Evaluation<'a> {
 
     /// A UUID (version 4) of the next sixteen bytes of [`rng`](Evaluation::rng), for naming what
     /// the thunk creates. It is no secret: it can be predicted from the transaction's id.
+    /// A query has no id of its own, so it gets the same UUIDs in every call.
     pub fn uuid(&mut self) -> Uuid {
         let mut bytes = [0; 16];
         self.rng().fill_bytes(&mut bytes);

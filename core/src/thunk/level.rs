@@ -62,6 +62,9 @@ impl Level {
     /// Records that say which members they trust, held results, and takeovers.
     pub(crate) const TRUST: Self = Self(5);
 
+    /// The job that deletes rows in batches.
+    pub(crate) const DELETE_LATER: Self = Self(5);
+
     /// Sorted runs of several files, and files with paged indexes.
     pub(crate) const DIVIDED_RUNS: Self = Self(5);
 

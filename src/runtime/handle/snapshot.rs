@@ -5,6 +5,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use futures_util::stream::{Stream, try_unfold};
+use plimsoll_core::internal::reads::check_not_of_index;
 use serde::de::DeserializeOwned;
 use tokio::time::{sleep, timeout};
 
@@ -17,7 +18,7 @@ use crate::driver::LocalReader;
 use crate::executor::{Answer, Lease, SnapshotError};
 use crate::key::{Key, Value};
 use crate::protocol::{Query, ReadMode, Scan};
-use crate::table::{Cursor, Indexing, Page, Table, TableKey};
+use crate::table::{Cursor, Indexing, Page, RowError, Table, TableKey};
 use crate::time::Hlc;
 use crate::transaction::Versioned;
 
@@ -42,6 +43,8 @@ pub struct Entries {
 /// The rows of a table, one after the other. At most one page of them is in memory.
 pub struct TableRows<K, V, I = ()> {
     table: Table<K, V, I>,
+    /// What is wrong with the range, until `next` has reported it.
+    mistake: Option<RowError>,
     entries: Entries,
     row: PhantomData<fn() -> (K, V)>,
 }
@@ -166,6 +169,7 @@ impl Snapshot {
     ) -> TableRows<K, V, I> {
         TableRows {
             table,
+            mistake: check_not_of_index(&table, &scan.range).err(),
             entries: self.scan(scan),
             row: PhantomData,
         }
@@ -196,6 +200,33 @@ impl Snapshot {
         scan: Scan,
     ) -> Result<Vec<(K, V)>, ReadError> {
         self.database.rows_by(ReadMode::At(self.at), table, scan).await
+    }
+
+    /// [Counts](Table::count) the rows that a scan of a table or of one of its indexes finds, up to
+    /// the scan's limit. Through an index no row is loaded.
+    ///
+    /// # Errors
+    ///
+    /// Like those of [`rows_by`](Self::rows_by).
+    pub async fn count<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(
+        &self,
+        table: Table<K, V, I>,
+        scan: Scan,
+    ) -> Result<usize, ReadError> {
+        self.database.count(ReadMode::At(self.at), table, scan).await
+    }
+
+    /// Returns the keys of the rows that [`rows_by`](Self::rows_by) finds, without loading those rows.
+    ///
+    /// # Errors
+    ///
+    /// Like those of [`rows_by`](Self::rows_by).
+    pub async fn keys_by<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(
+        &self,
+        table: Table<K, V, I>,
+        scan: Scan,
+    ) -> Result<Vec<K>, ReadError> {
+        self.database.keys_by(ReadMode::At(self.at), table, scan).await
     }
 
     /// Returns one [page](Plimsoll::page) of a table or of one of its indexes.
@@ -274,6 +305,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> TableRows<K, V, I> {
     /// Like those of [`Plimsoll::rows`]. The next call goes on from the same place. It skips an
     /// entry that was not a row of the table.
     pub async fn next(&mut self) -> Result<Option<(K, V)>, ReadError> {
+        self.mistake.take().map_or(Ok(()), Err)?;
         while let Some((key, found)) = self.entries.next().await? {
             let (key, value) = self.table.decode_row(&key, &found.value)?;
             if self.table.is_seen(key.borrowed(), &value, self.entries.snapshot.at) {

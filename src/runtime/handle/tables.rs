@@ -3,7 +3,7 @@
 use std::sync::PoisonError;
 
 use plimsoll_core::internal::client::Dated;
-use plimsoll_core::internal::reads::{Filling, Found, Walk, end_of, first_expiry};
+use plimsoll_core::internal::reads::{Filling, Found, KeyScan, Walk, check_not_of_index, end_of, first_expiry};
 use serde::de::DeserializeOwned;
 
 use super::Compiled;
@@ -126,6 +126,7 @@ impl Plimsoll {
         table: Table<K, V, I>,
         scan: Scan,
     ) -> Result<Vec<(K, V)>, ReadError> {
+        check_not_of_index(&table, &scan.range)?;
         Ok(self.walk(mode, table, Walk::new(table.name(), scan, false)).await?.rows)
     }
 
@@ -143,6 +144,65 @@ impl Plimsoll {
         after: Option<&Cursor>,
     ) -> Result<Page<K, V>, ReadError> {
         self.walk(mode, table, Walk::paged(table.name(), scan, after)?).await
+    }
+
+    /// [Counts](Table::count) the rows that a scan of a table or of one of its indexes finds, up to
+    /// the scan's limit. Through an index no row is loaded.
+    ///
+    /// # Errors
+    ///
+    /// Like those of [`rows_by`](Self::rows_by).
+    pub async fn count<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(
+        &self,
+        mode: ReadMode,
+        table: Table<K, V, I>,
+        scan: Scan,
+    ) -> Result<usize, ReadError> {
+        Ok(self.scan_keys(mode, table, scan, false).await?.count())
+    }
+
+    /// Returns the keys of the rows that [`rows_by`](Self::rows_by) finds, without loading those rows.
+    ///
+    /// # Errors
+    ///
+    /// Like those of [`rows_by`](Self::rows_by).
+    pub async fn keys_by<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(
+        &self,
+        mode: ReadMode,
+        table: Table<K, V, I>,
+        scan: Scan,
+    ) -> Result<Vec<K>, ReadError> {
+        Ok(self.scan_keys(mode, table, scan, true).await?.into_keys())
+    }
+
+    async fn scan_keys<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(
+        &self,
+        mut mode: ReadMode,
+        table: Table<K, V, I>,
+        scan: Scan,
+        keeps_keys: bool,
+    ) -> Result<KeyScan<K, V, I>, ReadError> {
+        loop {
+            let mut keys = KeyScan::new(table, scan.clone(), keeps_keys);
+            let (mut horizon, mut first_end) = (Hlc::ZERO, Hlc::MAX);
+            while let Some(query) = keys.query() {
+                let (rows, reached) = self.read_quickly(mode, &query).await?;
+                (mode, horizon) = (ReadMode::At(rows.at), horizon.max(reached));
+                keys.take(&rows.answer.keys, &rows.answer.ranges, |_, end| {
+                    let end = end.unwrap_or(Hlc::MAX);
+                    if rows.at < end {
+                        first_end = first_end.min(end);
+                    }
+                    rows.at < end
+                })?;
+            }
+            // A strict read may get a slightly old snapshot, and only its first step was checked
+            // for rows that have expired since.
+            if horizon < first_end {
+                return Ok(keys);
+            }
+            mode = self.promised().await?;
+        }
     }
 
     async fn walk<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(

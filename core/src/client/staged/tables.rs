@@ -5,6 +5,7 @@ use serde::de::DeserializeOwned;
 use super::Stage;
 use crate::key::{Key, Value};
 use crate::protocol::Scan;
+use crate::table::key_scan::KeyScan;
 use crate::table::walk::{Filling, Walk};
 use crate::table::{Cursor, Indexing, Page, RowError, Table, TableKey};
 use crate::transaction::Abort;
@@ -51,6 +52,7 @@ impl Stage {
         table: Table<K, V, I>,
         scan: Scan,
     ) -> Result<Vec<(K, V)>, Abort> {
+        table.check_not_of_index(&scan.range)?;
         Ok(self.walk(table, Walk::new(table.name(), scan, false)).await?.rows)
     }
 
@@ -96,6 +98,44 @@ impl Stage {
         after: Option<&Cursor>,
     ) -> Result<Page<K, V>, Abort> {
         self.walk(table, Walk::paged(table.name(), scan, after)?).await
+    }
+
+    /// [Counts](Table::count) the rows that a scan of a table or of one of its indexes finds, up to
+    /// the scan's limit. Through an index no row is loaded.
+    ///
+    /// # Errors
+    ///
+    /// Like those of [`rows_by`](Self::rows_by).
+    pub async fn count<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(
+        &self,
+        table: Table<K, V, I>,
+        scan: Scan,
+    ) -> Result<usize, Abort> {
+        Ok(self.scan_keys(KeyScan::new(table, scan, false)).await?.count())
+    }
+
+    /// Returns the keys of the rows that [`rows_by`](Self::rows_by) finds, without loading those rows.
+    ///
+    /// # Errors
+    ///
+    /// Like those of [`rows_by`](Self::rows_by).
+    pub async fn keys_by<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(
+        &self,
+        table: Table<K, V, I>,
+        scan: Scan,
+    ) -> Result<Vec<K>, Abort> {
+        Ok(self.scan_keys(KeyScan::new(table, scan, true)).await?.into_keys())
+    }
+
+    async fn scan_keys<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(
+        &self,
+        mut scan: KeyScan<K, V, I>,
+    ) -> Result<KeyScan<K, V, I>, Abort> {
+        while let Some(query) = scan.query() {
+            let answer = self.mailbox.read(self.run, query).await;
+            scan.take(&answer.keys, &answer.ranges, |key, end| self.sees(key, end))?;
+        }
+        Ok(scan)
     }
 
     async fn walk<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>>(

@@ -10,8 +10,9 @@ use crate::engine::state::snapshot::is_of_data;
 use crate::limits::ID_AHEAD_MAX;
 use crate::protocol::{ReadMode, Refusal};
 use crate::record::{Header, Submitted};
+use crate::table::deletion::DeleteLater;
 use crate::thunk::job::MAINTENANCE_PREFIX;
-use crate::thunk::{Level, Order, Resolve, Wrapped, needs_stamp};
+use crate::thunk::{Level, Order, Resolve, Thunk, Wrapped, needs_stamp};
 use crate::time::Now;
 use crate::transaction::Transaction;
 
@@ -79,7 +80,9 @@ fn check_level(cx: &Context, call: &Call, now: Now) -> Result<(), Refusal> {
     let (level, outer) = (cx.level(), &transaction.thunk);
     let thunk = if level < Level::WRAPPER && Wrapped::is(outer) || level < Level::ORDERS && Order::is_given_by(outer) {
         outer.clone()
-    } else if level < Level::SCHEMAS && needs_stamp(&transaction.submitted_thunk()) {
+    } else if level < Level::SCHEMAS && needs_stamp(&transaction.submitted_thunk())
+        || level < Level::DELETE_LATER && transaction.submitted_thunk().name == DeleteLater::NAME
+    {
         transaction.submitted_thunk()
     } else {
         return Ok(());

@@ -19,8 +19,9 @@ use crate::limits::JOBS_IN_ROUND_MAX;
 use crate::names::tracing;
 use crate::protocol::{Refusal, Reply};
 use crate::record::stamp;
+use crate::table::deletion::DeleteLater;
 use crate::thunk::job::{Job, MAINTENANCE_PREFIX, Run};
-use crate::thunk::{Agenda, Collect, FootprintError, Keys, Level, RunFailed, Wrapped};
+use crate::thunk::{Agenda, Collect, FootprintError, Keys, Level, RunFailed, Thunk, Wrapped};
 use crate::time::{Hlc, Monotonic, Now};
 use crate::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
 use throttle::Throttle;
@@ -232,7 +233,8 @@ impl Jobs {
                 self.failed.push((String::new(), RunFailed { run, error, will_retry }));
                 continue;
             };
-            if job.name.starts_with(MAINTENANCE_PREFIX) && !self.throttle.admits(now) {
+            let is_batch = job.name.starts_with(MAINTENANCE_PREFIX) || job.name == DeleteLater::NAME;
+            if is_batch && !self.throttle.admits(now) {
                 is_throttled = true;
                 continue;
             }

@@ -1,5 +1,5 @@
-//! Holds back the batches of index builds and migrations while other transactions need the
-//! replicas.
+//! Holds back the batches of index builds, migrations and deletions while other transactions need
+//! the replicas.
 
 use std::time::Duration;
 

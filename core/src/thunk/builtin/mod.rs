@@ -31,6 +31,7 @@ pub use write::{Entry, Expected, Intent, Write, Written};
 use super::level::Raise;
 use super::{Guarded, Refuse, Registry, RegistryError, Reserve, Resolve, RunFailed};
 use crate::record::Declaration;
+use crate::table::deletion::DeleteLater;
 use administer::Administer;
 
 /// Adds every thunk of this module, [`Resolve`], and the thunks of staged transactions to
@@ -52,6 +53,7 @@ pub fn register_builtins(registry: &mut Registry) -> Result<(), RegistryError> {
     registry.add::<Declaration>()?;
     // A log may hold the record of any level.
     registry.add::<Raise<3>>()?.add::<Raise<4>>()?.add::<Raise<5>>()?;
+    registry.add::<DeleteLater>()?;
     registry.add::<DeleteRange>()?.add::<Restoring>()?.add::<RunFailed>()?;
     registry.add::<DeleteRanges>()?.add::<Collect>()?.add::<Administer>()?;
     registry.add::<restore::Erase>()?;

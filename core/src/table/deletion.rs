@@ -1,0 +1,242 @@
+//! Deletes the rows of a range in batches, by a job that schedules itself.
+//!
+//! The job is built in and uses none of the table's code, because a stored row lists its entries.
+//! So it needs no registration, runs under any build, and removes the entries of rules that the
+//! caller never knew. Tests: `tests/table/lists.rs`, and under faults `sim/tests/boards.rs`.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::catalog::{self, TableState};
+use super::maintenance::BACKDATED;
+use super::schema::Schema;
+use super::walk::UNLINKED;
+use super::writing::owner_of;
+use super::{Indexing, Table, TableKey, name_in, range_of};
+use crate::codec::{self, Annexed};
+use crate::key::{Key, KeyRange, Value};
+use crate::limits::{DELETION_BATCH_COST, DELETION_BATCH_ROWS_MAX};
+use crate::thunk::job::OWN_PREFIX;
+use crate::thunk::{Direction, Evaluation, Portion, Thunk};
+use crate::transaction::Abort;
+
+/// How much of its range a batch reads. With one more row of a megabyte, that is still well below
+/// what a group may send to another.
+const BATCH: Portion = Portion {
+    entries: DELETION_BATCH_ROWS_MAX,
+    bytes: DELETION_BATCH_COST as usize / 2,
+};
+
+impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
+    /// Schedules a job that deletes the rows of `range` with all their index entries, however many
+    /// there are. The range is one of this table or of one of its indexes.
+    ///
+    /// The job exists only if this transaction commits, and passes the range once, in batches. Rows
+    /// stay visible until it reaches them. A row that is written into the range meanwhile may or may
+    /// not be deleted, so do not use the range again.
+    ///
+    /// # Errors
+    ///
+    /// The range is neither of this table nor of an index that is ready, the transaction is not
+    /// [open](Thunk::FINDS_KEYS), or the cluster is below level 5.
+    pub fn delete_later(&self, evaluation: &mut Evaluation<'_>, range: KeyRange) -> Result<(), Abort> {
+        let mut job = DeleteLater {
+            table: self.name.to_owned(),
+            range,
+            index: None,
+            has_rule: self.has_rule(),
+        };
+        let source = job.source()?;
+        if source != self.name {
+            self.lookup(evaluation, job.range.start())?;
+            let state = catalog::state_of(evaluation, self.name).unwrap_or_default();
+            job.index = Some(job.shape_of(source, &state)?);
+        } else if !job.has_rule && !catalog::is_registered(evaluation, self.name) {
+            // This may be an index that was mistaken for its table, which the caller should learn.
+            for (row, value) in evaluation.scan(&job.range, 1, Direction::Forward)? {
+                job.entries_of((&row, &value), None)?;
+            }
+        }
+        job.schedule(evaluation)
+    }
+}
+
+/// Deletes one batch, and schedules the next.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DeleteLater {
+    table: String,
+    /// What is left to do.
+    range: KeyRange,
+    /// The index as the caller knew it; `None` for a range of the table itself.
+    index: Option<IndexShape>,
+    /// Whether rows have entries, for a table that the catalog does not know.
+    has_rule: bool,
+}
+
+/// What gives the keys of an index their meaning. Once a deploy has changed it, the same range may
+/// hold rows that nobody wanted to delete.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct IndexShape {
+    version: u32,
+    key_type: Value,
+    key_fields: Vec<String>,
+}
+
+impl Thunk for DeleteLater {
+    const NAME: &'static str = "plimsoll.delete_later";
+    const VERSION: u32 = 1;
+    const FINDS_KEYS: bool = true;
+    type Output = ();
+
+    fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
+        let source = self.source()?;
+        // `portion` neither checks the caller's scope nor notes the range in a dry run.
+        evaluation.scan(&self.range, 0, Direction::Forward)?;
+        if self.range.is_empty() {
+            return Ok(());
+        }
+        let (state, is_by_index) = (catalog::state_of(evaluation, &self.table), source != self.table);
+        if is_by_index {
+            // The table was dropped, and its rows with it.
+            let Some(state) = &state else { return Ok(()) };
+            if self.index != Some(self.shape_of(source, state)?) {
+                return Err(self.error(format!(
+                    "index {source} has changed, so the range may now hold other rows; cancel this job, and call \
+                     `delete_later` again"
+                )));
+            }
+        }
+        let (found, mut passed) = (evaluation.portion(&self.range, BATCH)?, 0);
+        for (key, stored) in &found {
+            let keys = match is_by_index {
+                true => self.keys_behind(evaluation, (key, &stored.value), state.as_ref()),
+                false => self.keys_of(evaluation, (key, &stored.value), state.as_ref()),
+            };
+            match keys {
+                // The rows before this one are deleted, and the next batch reports the error.
+                Err(_) if passed > 0 => break,
+                // A row with very many entries may need the whole cost limit.
+                Ok(keys) if passed > 0 && keys.len() > DELETION_BATCH_ROWS_MAX => break,
+                keys => keys?.iter().try_for_each(|key| evaluation.delete(key))?,
+            }
+            passed += 1;
+            if evaluation.cost() >= DELETION_BATCH_COST {
+                break;
+            }
+        }
+        if passed < found.len() || BATCH.is_filled_by(&found) {
+            // Starting at the beginning each time would pass all earlier deletions again.
+            let range = self.range.beyond(&found[passed - 1].0, Direction::Forward);
+            Self { range, ..self.clone() }.schedule(evaluation)?;
+        }
+        Ok(())
+    }
+}
+
+impl DeleteLater {
+    fn schedule(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
+        evaluation
+            .schedule(evaluation.now().hlc.minus(BACKDATED), self)
+            .map(drop)
+    }
+
+    /// The name of the table or index in which the range lies.
+    fn source(&self) -> Result<&str, Abort> {
+        if !codec::is_revised() {
+            return Err(self.error("it needs level 5; finish the upgrade of all members first"));
+        } else if self.table.starts_with(OWN_PREFIX) {
+            return Err(self.error("that table belongs to Plimsoll"));
+        }
+        name_in(self.range.start().as_bytes())
+            .filter(|name| range_of(name).covers(&self.range))
+            .ok_or_else(|| self.error("the range must lie within the table, or within one of its indexes"))
+    }
+
+    fn shape_of(&self, index: &str, state: &TableState) -> Result<IndexShape, Abort> {
+        let version = catalog::ready_version(Some(&state.indexes), index).map_err(|why| self.unreadable(index, why))?;
+        let keys = Schema::of(state).and_then(|mut schema| schema.types.index_keys.remove(index));
+        let (key_type, mut key_fields) = keys.unwrap_or_default();
+        // Those are the variants of an enum. Keys hold their names, so a new one moves no row.
+        key_fields.retain(|field| !field.contains('|'));
+        Ok(IndexShape {
+            version,
+            key_type: Value::new(key_type),
+            key_fields,
+        })
+    }
+
+    /// The keys to delete for an entry of the range.
+    fn keys_behind(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        (entry, value): (&Key, &Value),
+        state: Option<&TableState>,
+    ) -> Result<Vec<Key>, Abort> {
+        let index = name_in(entry.as_bytes()).unwrap_or_default();
+        let row = owner_of(value).ok_or_else(|| self.unreadable(index, UNLINKED))?;
+        // Another table keeps entries in the same index.
+        if name_in(row.as_bytes()) != Some(&self.table) {
+            return Ok(Vec::new());
+        }
+        let mut keys = match evaluation.get(&row)? {
+            Some(value) => self.keys_of(evaluation, (&row, &value), state)?,
+            None => Vec::new(),
+        };
+        if !keys.contains(entry) {
+            keys.push(entry.clone());
+        }
+        Ok(keys)
+    }
+
+    /// The key of a row, and those of the entries that are still its own.
+    fn keys_of(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        (row, value): (&Key, &Value),
+        state: Option<&TableState>,
+    ) -> Result<Vec<Key>, Abort> {
+        // After a change of the rule, another row may have taken a unique key that this one lists.
+        // Reading every entry to find out would make a long list dearer to delete than to write.
+        let is_built = state.is_none_or(|state| state.indexes.iter().all(|index| index.is_ready));
+        let mut keys = vec![row.clone()];
+        for entry in self.entries_of((row, value), state)? {
+            let before_row_key = without_name(&entry).strip_suffix(without_name(row));
+            if is_built && before_row_key.is_some_and(|fields| !fields.is_empty())
+                || (evaluation.get(&entry)?.as_ref().and_then(owner_of)).is_none_or(|owner| owner == *row)
+            {
+                keys.push(entry);
+            }
+        }
+        Ok(keys)
+    }
+
+    /// The entries that a row lists.
+    fn entries_of(&self, (row, value): (&Key, &Value), state: Option<&TableState>) -> Result<Vec<Key>, Abort> {
+        let is_indexed = state.map_or(self.has_rule, |state| !state.indexes.is_empty());
+        match Annexed::of(value.as_bytes()) {
+            // Only rows have a version.
+            Some(annex) if !is_indexed && annex.has_links() && annex.version().is_none() => {
+                Err(self.error("it is an index; call `delete_later` on the table of the rows, with the same range"))
+            }
+            Some(annex) => Ok(annex.links().collect()),
+            None if is_indexed => Err(self.error(format!(
+                "the row {row} does not list its index entries; delete it in a thunk, and this job will go on"
+            ))),
+            None => Ok(Vec::new()),
+        }
+    }
+
+    fn unreadable(&self, index: &str, why: &str) -> Abort {
+        self.error(format!("index {index} cannot be read: {why}"))
+    }
+
+    /// A job that fails with this kind of abort is kept and tried again.
+    fn error(&self, why: impl std::fmt::Display) -> Abort {
+        Abort::Malformed(format!("`delete_later` on table {}: {why}", self.table))
+    }
+}
+
+/// The encoded components of the key of a row or an entry.
+fn without_name(key: &Key) -> &[u8] {
+    &key.as_bytes()[name_in(key.as_bytes()).map_or(0, |name| name.len() + 1)..]
+}

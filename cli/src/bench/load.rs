@@ -20,7 +20,6 @@ use plimsoll_workload::history::MicroOperation;
 use plimsoll_workload::random::{Seed, Stream};
 use plimsoll_workload::record::{Caller, End, Record};
 use plimsoll_workload::{Call, Work, Workload};
-use tokio::signal::unix::Signal;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -28,6 +27,7 @@ use super::Plan;
 use super::cpu::processor_time;
 use super::target::Target;
 use crate::command::Failure;
+use crate::signals::Interrupt;
 
 /// How long a client of a closed loop waits after a call that was refused.
 const REFUSED_PAUSE: Duration = Duration::from_millis(5);
@@ -143,7 +143,7 @@ struct Queue {
 
 impl Load<'_> {
     /// Runs all clients to the end.
-    pub(super) async fn run(self, workload: Box<dyn Workload>, interrupt: &mut Signal) -> Result<Done, Failure> {
+    pub(super) async fn run(self, workload: Box<dyn Workload>, interrupt: &mut Interrupt) -> Result<Done, Failure> {
         let plan = self.plan;
         let from = Instant::now() + plan.warm_up;
         let until = from + plan.measured;
@@ -210,7 +210,7 @@ impl Load<'_> {
 }
 
 /// Shows the progress until the measured time is over. Returns the processor time used in it.
-async fn watch(shared: &Shared, interrupt: &mut Signal) -> Duration {
+async fn watch(shared: &Shared, interrupt: &mut Interrupt) -> Duration {
     // This draws only if standard error is a terminal.
     let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr());
     let style = ProgressStyle::with_template("{spinner} {elapsed} {msg}");

@@ -20,7 +20,6 @@ use plimsoll_workload::history::History;
 use plimsoll_workload::random::Seed;
 use plimsoll_workload::record::Record;
 use plimsoll_workload::{Call, ChoiceError, Workload, WorkloadConfig, build};
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::Instant;
 
 use groups::Touching;
@@ -30,6 +29,7 @@ use load::{Ends, Load};
 use target::{Target, Where};
 
 use crate::command::Failure;
+use crate::signals::Interrupt;
 
 /// What to measure.
 #[derive(Debug)]
@@ -82,8 +82,7 @@ pub(crate) struct Outcome {
 /// the program without a result, and so does one before or after the load. No folder is left behind
 /// then.
 pub(crate) async fn measure(plan: &Plan) -> Result<Outcome, Failure> {
-    let interrupt = signal(SignalKind::interrupt());
-    let mut interrupt = interrupt.map_err(|error| Failure::Failed(format!("signals cannot be waited for: {error}")))?;
+    let mut interrupt = crate::signals::interrupt()?;
     let unusable = |error: ChoiceError| Failure::Usage(error.to_string());
     let mut workload = build(&plan.workload).map_err(unusable)?;
     let final_reads = workload.final_reads();
@@ -109,7 +108,7 @@ pub(crate) async fn measure(plan: &Plan) -> Result<Outcome, Failure> {
 }
 
 /// Returns the result of the work, unless it is interrupted first.
-async fn unless<T>(interrupt: &mut Signal, work: impl Future<Output = T>) -> Result<T, Failure> {
+async fn unless<T>(interrupt: &mut Interrupt, work: impl Future<Output = T>) -> Result<T, Failure> {
     tokio::select! {
         done = work => Ok(done),
         _ = interrupt.recv() => Err(Failure::Failed("interrupted, and nothing was measured".to_owned())),
@@ -120,7 +119,7 @@ async fn measure_target(
     plan: &Plan,
     (workload, final_reads): (Box<dyn Workload>, Vec<Call>),
     target: &Target,
-    interrupt: &mut Signal,
+    interrupt: &mut Interrupt,
 ) -> Result<Outcome, Failure> {
     let found = unless(interrupt, read_all(target, &final_reads, None)).await?;
     let before = Sums::of(&found.map_err(|why| Failure::Failed(format!("before the load: {why}")))?);

@@ -15,12 +15,11 @@ use plimsoll::net::Caller;
 use plimsoll::runtime::Members;
 use plimsoll::thunk::Registry;
 use serde_json::json;
-use tokio::signal::unix::{Signal, SignalKind};
 
 use crate::ask::access::credentials;
 use crate::command::Failure;
 use crate::command::code::COMMIT;
-use crate::signals::{End, awaited};
+use crate::signals::{End, Hangup, hangup};
 use config::Config;
 use log::LogForm;
 
@@ -40,17 +39,17 @@ struct Signals {
     /// Ends the server normally.
     end: End,
     /// Tells the server to read its credentials again.
-    hangup: Signal,
+    hangup: Hangup,
     /// The same signal, for the HTTP tokens.
-    hangup_for_tokens: Signal,
+    hangup_for_tokens: Hangup,
 }
 
 impl Signals {
     fn new() -> Result<Self, Failure> {
         Ok(Self {
             end: End::new()?,
-            hangup: awaited(SignalKind::hangup())?,
-            hangup_for_tokens: awaited(SignalKind::hangup())?,
+            hangup: hangup()?,
+            hangup_for_tokens: hangup()?,
         })
     }
 }

@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use plimsoll::Plimsoll;
 use plimsoll::net::REVOKED;
-use tokio::signal::unix::Signal;
 use tokio::time::sleep;
 
 use crate::ask::access::credentials;
 use crate::command::certs::{AUTHORITY, CERTIFICATE, KEY};
+use crate::signals::Hangup;
 
 /// How often the files are checked. They have only a few kilobytes.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 /// Reads the credentials in `folder` again after each change and each signal, for ever. Unusable
 /// credentials change nothing.
-pub(super) async fn tend(database: &Plimsoll, folder: &Path, hangup: &mut Signal) {
+pub(super) async fn tend(database: &Plimsoll, folder: &Path, hangup: &mut Hangup) {
     let mut seen = contents(folder);
     loop {
         let is_told = tokio::select! {

@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use plimsoll_http::{InvalidTokens, Tokens};
-use tokio::signal::unix::Signal;
+
+use crate::signals::Hangup;
 
 /// The tokens that all listeners share, and where they come from.
 #[derive(Clone, Debug)]
@@ -24,7 +25,7 @@ impl TokenFile {
     }
 
     /// Reloads the tokens after each signal, for ever. An unusable file changes nothing.
-    pub(super) async fn reload_at(&self, hangup: &mut Signal) {
+    pub(super) async fn reload_at(&self, hangup: &mut Hangup) {
         let file = self.path.display();
         while hangup.recv().await.is_some() {
             let read = text_of(&self.path).and_then(|text| match text.parse() {

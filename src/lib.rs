@@ -162,6 +162,7 @@ pub mod machinery {
 #[cfg(feature = "macros")]
 #[doc(hidden)]
 pub mod macros {
+    pub use plimsoll_core::internal::schema::Probed;
     pub use serde::{self, Deserialize, Serialize};
 
     use crate::transaction::Abort;
@@ -184,6 +185,26 @@ pub mod macros {
         fn into_abort(self) -> Abort {
             let wrapped = self.0.source().and_then(|source| source.downcast_ref());
             wrapped.cloned().unwrap_or_else(|| Abort::because(&self.0))
+        }
+    }
+
+    /// The result type of a thunk. It chooses between its method and the trait's as `Failed` does.
+    #[derive(Debug)]
+    pub struct Returns<R>(pub std::marker::PhantomData<R>);
+
+    impl<T, E: Into<Abort>> Returns<Result<T, E>> {
+        pub fn refusal_type(self) -> Option<Probed> {
+            None
+        }
+    }
+
+    pub trait Refuses {
+        fn refusal_type(self) -> Option<Probed>;
+    }
+
+    impl<T, E: serde::de::DeserializeOwned> Refuses for Returns<Result<T, E>> {
+        fn refusal_type(self) -> Option<Probed> {
+            Some(plimsoll_core::internal::schema::probed::<E>())
         }
     }
 }

@@ -64,6 +64,8 @@ export interface Options {
     token?: string | undefined;
     /** How long a call keeps trying, 10 seconds by default. */
     deadlineMs?: number | undefined;
+    /** Whether a call is refused if the program does not know one of its fields. */
+    strict?: boolean | undefined;
 }
 export interface StreamOptions {
     /** Ends the subscription or iteration at once, and without an error. */
@@ -117,8 +119,23 @@ export declare class Unknown extends Failed {
 export declare function newId(): string;
 /** Returns the bytes of a key or value, in whichever form a result has it. */
 export declare function toBytes(data: Data): Uint8Array;
-/** A database. Any number of calls may be under way at once. */
-export declare class Plimsoll {
+type Member<T, Name> = Name extends keyof T ? T[Name] : unknown;
+/** The names of the `thunks`, `queries` or `tables` of a generated `Api`. */
+export type NameIn<Api, Kind> = keyof Member<Api, Kind> & string;
+/** A part of one of those, such as the `output` of a query. */
+export type TypeIn<Api, Kind, Name, Part> = Member<Member<Member<Api, Kind>, Name>, Part>;
+/** Closes a signature to clients with an `Api`, so that a wrong call cannot fall back on it. */
+type Untyped<Api, T> = unknown extends Api ? T : never;
+/** Closes one to the others, where `call<any>` would otherwise choose it. */
+type Typed<Api, T> = unknown extends Api ? never : T;
+/** The name of a query, if it requires no argument. */
+type Bare<Api, Name> = Record<string, never> extends TypeIn<Api, "queries", Name, "arguments"> ? Typed<Api, Name> : never;
+/**
+ * A database. Any number of calls may be under way at once.
+ *
+ * With the `Api` that a program's `generate typescript` prints, names and types are checked.
+ */
+export declare class Plimsoll<Api = unknown> {
     #private;
     /** The node that is asked first comes first. */
     nodes: string[];
@@ -126,9 +143,13 @@ export declare class Plimsoll {
     headers: Record<string, string>;
     deadlineMs: number;
     /** @param nodes Addresses like `http://127.0.0.1:7480`. */
-    constructor(nodes: readonly string[], { token, deadlineMs }?: Options);
+    constructor(nodes: readonly string[], { token, deadlineMs, strict }?: Options);
     /** Runs a thunk, such as `bank.transfer` or `bank.transfer@2`, and returns its output. */
-    call<Output = unknown>(thunk: string, args: unknown, id?: string): Promise<Output>;
+    call<Name extends NameIn<Api, "thunks">>(thunk: Typed<Api, Name>, args: TypeIn<Api, "thunks", Name, "arguments">, id?: string): Promise<TypeIn<Api, "thunks", Name, "output">>;
+    call<Output = unknown>(thunk: Untyped<Api, string>, args: unknown, id?: string): Promise<Output>;
+    /** Returns the `detail` of an error of this function, or undefined unless it is a typed refusal. */
+    refusal<Name extends NameIn<Api, "thunks">>(name: Name, error: unknown): TypeIn<Api, "thunks", Name, "refusal"> | undefined;
+    refusal<Name extends NameIn<Api, "queries">>(name: Name, error: unknown): TypeIn<Api, "queries", Name, "refusal"> | undefined;
     /** Atomically runs operations like `{ add: { key: "n", number: 1 } }`. Returns their results. */
     operations(operations: readonly Operation[], id?: string): Promise<OperationResult[]>;
     /** Writes a value, and returns the transaction's timestamp. */
@@ -140,7 +161,11 @@ export declare class Plimsoll {
     /** Yields the keys and values with a prefix, in order and from one snapshot. */
     scan(prefix?: Data, mode?: string): AsyncGenerator<[Bytes, Bytes], void>;
     /** Yields the typed keys and rows of a table whose keys begin with the parts in `prefix`. */
-    scan<Key = unknown, Row = unknown>(prefix: readonly unknown[], rows: Rows): AsyncGenerator<[Key, Row], void>;
+    scan<Name extends NameIn<Api, "tables">>(prefix: readonly unknown[], rows: Rows & {
+        table: Typed<Api, Name>;
+        index?: TypeIn<Api, "tables", Name, "index">;
+    }): AsyncGenerator<[TypeIn<Api, "tables", Name, "key">, TypeIn<Api, "tables", Name, "row">], void>;
+    scan<Key = unknown, Row = unknown>(prefix: readonly unknown[], rows: Untyped<Api, Rows>): AsyncGenerator<[Key, Row], void>;
     /**
      * Yields batches of changes to keys with a prefix, each with its cursor `place`, without end.
      * It starts behind `after`, a cursor or a timestamp, or else when the iteration starts.
@@ -150,15 +175,20 @@ export declare class Plimsoll {
         place: string;
     }, void>;
     /** Runs a query function, and returns its output. */
-    query<Output = unknown>(name: string, args?: unknown, mode?: string): Promise<Output>;
+    query<Name extends NameIn<Api, "queries">>(name: Typed<Api, Name>, args: TypeIn<Api, "queries", Name, "arguments">, mode?: string): Promise<TypeIn<Api, "queries", Name, "output">>;
+    query<Name extends NameIn<Api, "queries">>(name: Bare<Api, Name>): Promise<TypeIn<Api, "queries", Name, "output">>;
+    query<Output = unknown>(name: Untyped<Api, string>, args?: unknown, mode?: string): Promise<Output>;
     /** Yields the output of a query function, and again whenever it changes, without end. */
-    live<Output = unknown>(name: string, args?: unknown, { signal }?: StreamOptions): AsyncGenerator<Output, void>;
+    live<Name extends NameIn<Api, "queries">>(name: Typed<Api, Name>, args: TypeIn<Api, "queries", Name, "arguments">, options?: StreamOptions): AsyncGenerator<TypeIn<Api, "queries", Name, "output">, void>;
+    live<Name extends NameIn<Api, "queries">>(name: Bare<Api, Name>): AsyncGenerator<TypeIn<Api, "queries", Name, "output">, void>;
+    live<Output = unknown>(name: Untyped<Api, string>, args?: unknown, options?: StreamOptions): AsyncGenerator<Output, void>;
     /**
      * Calls `listener` with the result of a query function, and again whenever that changes or the
      * connection is lost or restored. It outlasts aborts and outages, and ends only with an error that
      * would repeat, such as a refused token or wrong arguments. Returns a function that stops it.
      */
-    subscribe<Output = unknown>(name: string, args: unknown, listener: (update: Update<Output>) => void, { signal }?: StreamOptions): () => void;
+    subscribe<Name extends NameIn<Api, "queries">>(name: Typed<Api, Name>, args: TypeIn<Api, "queries", Name, "arguments">, listener: (update: Update<TypeIn<Api, "queries", Name, "output">>) => void, options?: StreamOptions): () => void;
+    subscribe<Output = unknown>(name: Untyped<Api, string>, args: unknown, listener: (update: Update<Output>) => void, options?: StreamOptions): () => void;
     /** Like `newId`, from the cluster's time. The client knows that from its first response on. */
     nextId(): string;
     /** Returns what one node knows of a transaction. After `none`, it may still take effect. */
@@ -166,3 +196,4 @@ export declare class Plimsoll {
     /** Returns a transaction's outcome. One that has none yet is cancelled for good. */
     resolve(id: string): Promise<Outcome>;
 }
+export {};

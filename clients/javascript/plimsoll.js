@@ -340,13 +340,14 @@ try{const url=new URL(base,page);if(/^https?:$/.test(url.protocol)&&!url.usernam
 r this id, or resolve it: ${cause.message}`;return new Unknown(cause.status,{outcome:"unknown",id,reason})}
 var Misdated=class extends Failed{};var Plimsoll=class{nodes;headers;deadlineMs;#racer=new Racer;#doubts=new Set;#clock=new Clock;#asksForIds=false;#subscriptions=new Subscriptions(
 {fetch:(url,init)=>this.#request(url,init),race:(attempt,closed)=>this.#race(attempt,closed),leave:node=>{
-this.#leave(node)},failure:cause=>this.#failure(cause)});constructor(nodes,{token,deadlineMs=1e4}={}){
+this.#leave(node)},failure:cause=>this.#failure(cause)});constructor(nodes,{token,deadlineMs=1e4,strict}={}){
 if(typeof nodes==="string"||nodes.length===0){throw new TypeError('give an array of at least one nod\
 e, like ["http://127.0.0.1:7480"]')}if(token&&/[^ -~]/.test(token.trim())){throw new TypeError("the \
 token contains a line break or another invalid character")}this.nodes=[...nodes].map(node=>baseOf(String(
-node)));this.headers=token?{Authorization:"Bearer "+token.trim()}:{};this.deadlineMs=deadlineMs}async call(thunk,args,id){
-const path="/v1/call/"+encodeURIComponent(thunk);const body=stringify2(args);if(this.#asksForIds)id??=
-await this.#idFor(thunk,args);return(await this.#submit("POST",path,body,id)).output}async operations(operations,id){
+node)));this.headers=token?{Authorization:"Bearer "+token.trim()}:{};if(strict)this.headers.Prefer="\
+handling=strict";this.deadlineMs=deadlineMs}async call(thunk,args,id){const path="/v1/call/"+encodeURIComponent(
+thunk);const body=stringify2(args);if(this.#asksForIds)id??=await this.#idFor(thunk,args);return(await this.#submit(
+"POST",path,body,id)).output}refusal(_,error){return error instanceof Aborted?error.detail:void 0}async operations(operations,id){
 const{output}=await this.#submit("POST","/v1/txn",stringify2({operations}),id);return output}async put(key,value,id){
 const bytes=toBytes(key);const body=isHex2(value)||value instanceof Uint8Array?new Uint8Array(toBytes(
 value)):value;if(bytes.length>0)return(await this.#submit("PUT",keyPath(bytes),body,id)).timestamp;const operations=[

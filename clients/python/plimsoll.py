@@ -33,14 +33,19 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypedDict, TypeVar, Union
+from typing import TYPE_CHECKING, Any, Generic, Literal, NoReturn, TypedDict, TypeVar, Union
 from urllib.parse import quote, urlencode
 
 import httpx
 from httpx_sse import ServerSentEvent, aconnect_sse
 
 if TYPE_CHECKING:
+    import typing_extensions
     from typing_extensions import Self
+
+    _Output_co = typing_extensions.TypeVar("_Output_co", covariant=True, default=Any)
+else:
+    _Output_co = TypeVar("_Output_co", covariant=True)
 
 __all__ = [
     "Aborted",
@@ -151,10 +156,10 @@ class _Misdated(Failed):
 
 
 @dataclass(frozen=True)
-class Update:
+class Update(Generic[_Output_co]):
     """The state of a subscription."""
 
-    output: Any = None
+    output: _Output_co = None  # type: ignore[assignment]
     """The last result. It is None before the first, or if the function has aborted."""
     error: Failed | None = None
     """While connected, the function's abort if there is one. Otherwise, why it is not connected."""
@@ -657,7 +662,8 @@ class AsyncPlimsoll:
     """A database, for the tasks of one asyncio event loop.
 
     `nodes` are addresses like `http://127.0.0.1:7480`. `authority` is the certificate file to trust
-    for HTTPS, and `deadline` is how many seconds a call keeps trying.
+    for HTTPS, and `deadline` is how many seconds a call keeps trying. With `strict`, a call is
+    refused if the program does not know one of its fields.
     """
 
     def __init__(
@@ -666,6 +672,7 @@ class AsyncPlimsoll:
         token: str | None = None,
         authority: str | os.PathLike[str] | None = None,
         deadline: float = 10.0,
+        strict: bool = False,
     ) -> None:
         if not nodes:
             raise ValueError("give at least one node, like http://127.0.0.1:7480")
@@ -683,8 +690,11 @@ class AsyncPlimsoll:
         self._asks_for_ids = False
         # There is a second one only when the first is full.
         self._streams: list[_Stream] = []
+        headers = {"Authorization": "Bearer " + token.strip()} if token else {}
+        if strict:
+            headers["Prefer"] = "handling=strict"
         self._http = httpx.AsyncClient(
-            headers={"Authorization": "Bearer " + token.strip()} if token else {},
+            headers=headers,
             verify=tls,
             timeout=deadline,
             # With a limit, attempts at a hung node would hold up those at the others.
@@ -1116,7 +1126,8 @@ class Plimsoll:
     """A database. Threads may share it, and it keeps working in a forked child.
 
     `nodes` are addresses like `http://127.0.0.1:7480`. `authority` is the certificate file to trust
-    for HTTPS, and `deadline` is how many seconds a call keeps trying.
+    for HTTPS, and `deadline` is how many seconds a call keeps trying. With `strict`, a call is
+    refused if the program does not know one of its fields.
     """
 
     def __init__(
@@ -1125,9 +1136,15 @@ class Plimsoll:
         token: str | None = None,
         authority: str | os.PathLike[str] | None = None,
         deadline: float = 10.0,
+        strict: bool = False,
     ) -> None:
         self._new = partial(
-            AsyncPlimsoll, *nodes, token=token, authority=authority, deadline=deadline
+            AsyncPlimsoll,
+            *nodes,
+            token=token,
+            authority=authority,
+            deadline=deadline,
+            strict=strict,
         )
         self._attach()
 

@@ -24,12 +24,14 @@ pub mod builds;
 pub mod client;
 pub mod cold;
 pub mod engine;
+pub mod figures;
 pub mod groups;
 pub mod handle;
 pub mod healing;
 pub mod pool;
 pub mod reads;
 pub mod restores;
+pub mod schema;
 
 pub use crate::codec::value::annex::{annex_at, is_expired_row, plain_at};
 pub use crate::record::stamp;

@@ -412,6 +412,11 @@ pub const JOBS_IN_ROUND_BYTES_MAX: usize = 1 << 20;
 #[doc(hidden)]
 pub const REQUESTS_IN_TASK: usize = 64;
 
+/// How deep, and through how many parts, OpenAPI and generated clients follow one argument, output
+/// or row. Beyond: the rest of the type is unknown.
+pub(crate) const DESCRIBED_DEPTH_MAX: usize = 64;
+pub(crate) const DESCRIBED_PARTS_MAX: usize = 10_000;
+
 /// Bytes that one query function may touch, counted as for [`EVALUATION_COST_MAX`]. Beyond: it
 /// aborts.
 pub const QUERY_COST_MAX: u64 = 4 * EVALUATION_COST_MAX;

@@ -7,7 +7,9 @@ use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use plimsoll::Plimsoll;
+use plimsoll::key::Key;
 use plimsoll::role::Client;
+use plimsoll::table::range_of;
 use plimsoll::thunk::RESERVED_PREFIX;
 use plimsoll::transaction::Abort;
 use serde_json::Value as Json;
@@ -69,6 +71,14 @@ impl Caller {
     pub(crate) fn sees(&self, function: &str) -> bool {
         let is_named = |client: &Client| client.scope.has_thunk(function) && !function.starts_with(RESERVED_PREFIX);
         self.functions_only().is_none_or(is_named)
+    }
+
+    /// Whether this caller may read any row of a table directly.
+    pub(crate) fn sees_table(&self, table: &str) -> bool {
+        let client = self.grant.as_ref().and_then(|grant| grant.holder.client.as_ref());
+        let (all, prefixes) = (range_of(table), client.map_or(&[][..], |client| &client.scope.keys));
+        let meets = |prefix: &Key| all.contains(prefix) || all.start().as_bytes().starts_with(prefix.as_bytes());
+        self.functions_only().is_none() && (prefixes.is_empty() || prefixes.iter().any(meets))
     }
 
     /// Refuses a function that the caller does not [see](Self::sees). The name may have a version.

@@ -1,9 +1,12 @@
 //! JSON without rounded integers. Parsers keep 64 bits at best, so wider ones are digits in a string.
 
+use std::any::type_name;
 use std::fmt::Display;
 use std::io::{Result, Write};
+use std::str::FromStr;
 
 use plimsoll::codec::Datum;
+use serde::de::{Deserialize, Deserializer, Error};
 use serde_json::ser::Formatter;
 use serde_json::value::RawValue;
 
@@ -42,6 +45,17 @@ impl Formatter for Exact {
         self.is_in_string = false;
         out.write_all(b"\"")
     }
+}
+
+/// Reads an integer of 128 bits, with or without quotes.
+pub(crate) fn wide<'de, N: FromStr, D: Deserializer<'de>>(from: D) -> std::result::Result<N, D::Error> {
+    let text = <&RawValue>::deserialize(from)?.get();
+    text.trim_matches('"').parse().map_err(|_| {
+        let expected = type_name::<N>();
+        Error::custom(format!(
+            "invalid value {text:.48}, expected {expected} as a number or as digits in a string"
+        ))
+    })
 }
 
 /// Reads a key or a list of its parts, whose integers may have any width.

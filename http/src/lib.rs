@@ -31,6 +31,7 @@ mod connections;
 mod data;
 mod dry_run;
 mod exact;
+mod figures;
 mod flight;
 mod health;
 mod jobs;

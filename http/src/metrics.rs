@@ -16,6 +16,7 @@ use plimsoll::id::NodeId;
 use plimsoll::role::ClientName;
 use plimsoll::runtime::{BuildStatus, HealingStatus};
 use plimsoll::runtime::{CodeStatus, Health, Latencies, ProcessStatus, Queue, ReplicaStatus, Stages};
+use plimsoll_core::internal::handle::Handle;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder};
 use prometheus_client::metrics::MetricType;
@@ -257,6 +258,7 @@ pub(crate) async fn metrics(State(door): State<Arc<Door>>, streams: StreamQuota)
     register_health(&mut registry, &health);
     register_memory(&mut registry, &door.database.processes_of(answered.clone()).await);
     register_healing(&mut registry, &door.database.healing_of(answered.clone()).await);
+    crate::figures::register(&mut registry, &door.database.figures_of(answered.clone()).await);
     let code = door.database.code_of(answered).await;
     register_code(&mut registry, &code);
     register_builds(

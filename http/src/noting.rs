@@ -14,6 +14,8 @@ use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error, IgnoredAny, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
 
+use crate::exact;
+
 type Names = &'static [&'static str];
 
 /// The way from the arguments to the value that is being read.
@@ -68,8 +70,8 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Noting<'_, D> {
 
     plain! {
         deserialize_any deserialize_bool deserialize_char deserialize_f32 deserialize_f64 deserialize_unit
-        deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128
-        deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128
+        deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64
+        deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64
         deserialize_str deserialize_string deserialize_bytes deserialize_byte_buf deserialize_identifier
     }
 
@@ -83,6 +85,14 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Noting<'_, D> {
         deserialize_tuple_struct(name: &'static str, length: usize) Distinct;
         deserialize_struct(name: &'static str, fields: Names) Distinct;
         deserialize_enum(name: &'static str, variants: Names) Distinct;
+    }
+
+    fn deserialize_i128<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        visitor.visit_i128(exact::wide(self.0)?)
+    }
+
+    fn deserialize_u128<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        visitor.visit_u128(exact::wide(self.0)?)
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {

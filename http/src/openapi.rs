@@ -1,14 +1,13 @@
 //! `GET /v1/openapi.json`: a description of the interface, from which programs make clients. The
-//! thunks that are registered are in it, each with the types of its arguments and its output.
+//! registered functions and tables are in it, with their types.
 
-use erased_serde::Deserializer;
 use plimsoll::thunk::{Guarded, Level, Refuse, Registry, Reserve, Resolve, Thunk, Wrapped};
 use plimsoll::transaction::ThunkId;
-use plimsoll_core::internal::reads::query_id;
+use plimsoll_core::internal::schema::{Interface, Signature, Type};
 use serde_json::{Value as Json, json};
 
 use crate::caller::Caller;
-use crate::schema::Schemas;
+use crate::schema::schema;
 
 /// What is the same for all databases.
 const FIXED: &str = include_str!("openapi.json");
@@ -25,21 +24,31 @@ const INNER: [&str; 8] = [
     Resolve::NAME,
 ];
 
-/// `GET /v1/openapi.json`.
-pub(crate) async fn openapi(caller: Caller) -> axum::Json<Json> {
-    axum::Json(description(&caller.database.registry(), |name| caller.sees(name)))
+fn is_inner(thunk: &str) -> bool {
+    INNER.contains(&thunk) || thunk.starts_with("plimsoll.action.")
 }
 
-fn description(registry: &Registry, is_shown: impl Fn(&str) -> bool) -> Json {
+/// `GET /v1/openapi.json`.
+pub(crate) async fn openapi(caller: Caller) -> axum::Json<Json> {
+    axum::Json(description(
+        &caller.database.registry(),
+        |name| caller.sees(name),
+        |table| caller.sees_table(table),
+    ))
+}
+
+fn description(registry: &Registry, is_shown: impl Fn(&str) -> bool, has_table: impl Fn(&str) -> bool) -> Json {
     let mut description: Json = serde_json::from_str(FIXED).expect("the tests read it");
     description["info"]["version"] = json!(env!("CARGO_PKG_VERSION"));
     let prefer = json!({ "$ref": "#/components/parameters/prefer" });
-    for thunk in registry
-        .ids()
-        .filter(|thunk| !INNER.contains(&&*thunk.name) && is_shown(&thunk.name))
-    {
-        let name = format!("{}@{}", thunk.name, thunk.version);
-        let [arguments, output] = types_of(registry, thunk, &mut description);
+    let fixed = description["components"]["schemas"].as_object().into_iter().flatten();
+    let fixed = Vec::from_iter(fixed.map(|(name, _)| name.as_str()));
+    let has_function = |id: &ThunkId| !is_inner(&id.name) && is_shown(&id.name);
+    let interface = Interface::of(registry, &has_function, &has_table, &fixed);
+    add_types(&interface, &mut description["components"]["schemas"]);
+    for thunk in &interface.thunks {
+        let name = format!("{}@{}", thunk.id.name, thunk.id.version);
+        let [arguments, output, aborted] = types_of(thunk, &interface);
         let committed = json!({
             "allOf": [
                 { "$ref": "#/components/schemas/Committed" },
@@ -70,13 +79,14 @@ fn description(registry: &Registry, is_shown: impl Fn(&str) -> bool) -> Json {
                         "description": "The transaction committed",
                         "content": { "application/json": { "schema": committed } },
                     },
+                    "409": aborted,
                     "default": { "$ref": "#/components/responses/problem" },
                 },
             },
         });
     }
-    for name in registry.queries().filter(|name| is_shown(name)) {
-        let [arguments, output] = types_of(registry, &query_id(name), &mut description);
+    for query in &interface.queries {
+        let (name, [arguments, output, aborted]) = (&query.id.name, types_of(query, &interface));
         let args = json!({ "name": "args", "in": "query", "content": { "application/json": { "schema": arguments } } });
         let properties = json!({ "at": { "type": "string" }, "output": output });
         let answered =
@@ -98,28 +108,44 @@ fn description(registry: &Registry, is_shown: impl Fn(&str) -> bool) -> Json {
                 },
             });
         }
+        description["paths"][format!("/v1/query/{name}")]["get"]["responses"]["409"] = aborted;
     }
     description
 }
 
-/// The schemas of the arguments and the output. The types that they name go into `description`.
-fn types_of(registry: &Registry, thunk: &ThunkId, description: &mut Json) -> [Json; 2] {
-    // Names of components have no `@`.
-    let prefix = |part| format!("{}.v{}.{part}", thunk.name, thunk.version);
-    let (arguments, named) = Schemas::of(&prefix(""), |reader| {
-        registry
-            .arguments_from(thunk, &mut <dyn Deserializer>::erase(reader))
-            .is_ok()
-    });
-    let (output, more) = Schemas::of(&prefix("output."), |reader| {
-        registry
-            .output_from(thunk, &mut <dyn Deserializer>::erase(reader))
-            .is_ok()
-    });
-    for (name, schema) in named.into_iter().chain(more) {
-        description["components"]["schemas"][name] = schema;
+/// Adds the named types, and for each table an entry of a scan.
+fn add_types(
+    Interface {
+        definitions, tables, ..
+    }: &Interface,
+    schemas: &mut Json,
+) {
+    for one in definitions {
+        schemas[&one.name] = schema(&one.body, definitions);
     }
-    [arguments, output]
+    for table in tables {
+        let properties = [("key", &table.key), ("value", &table.row)].map(|(name, part)| {
+            let prefix = if *part == Type::Raw { "raw_" } else { "" };
+            (format!("{prefix}{name}"), schema(part, definitions))
+        });
+        // OpenAPI allows few characters in the name of a component.
+        let name = String::from_iter(table.name.chars().map(|letter| match letter {
+            _ if letter.is_ascii_alphanumeric() || "._-".contains(letter) => letter.to_string(),
+            _ => format!("_{:x}_", u32::from(letter)),
+        }));
+        schemas[format!("table.{name}")] = json!({ "type": "object", "properties": Json::from_iter(properties) });
+    }
+}
+
+/// The schemas of the arguments and the output, and the response to an abort.
+fn types_of(function: &Signature, interface: &Interface) -> [Json; 3] {
+    let of = |part| schema(part, &interface.definitions);
+    let detail = json!({ "anyOf": Json::from_iter(function.refusals.iter().map(of)) });
+    let problem =
+        json!({ "allOf": [{ "$ref": "#/components/schemas/Problem" }, { "properties": { "detail": detail } }] });
+    let content = json!({ "application/json": { "schema": problem } });
+    let aborted = json!({ "description": "The function aborted, and changed nothing", "content": content });
+    [of(&function.arguments), of(&function.output), aborted]
 }
 
 #[cfg(test)]
@@ -136,6 +162,7 @@ mod tests {
     fn every_path_is_described() {
         let description = description(
             Registry::with_builtins().query::<One>().expect("it is the only one"),
+            |_| true,
             |_| true,
         );
         let routes = include_str!("lib.rs").split(".route(\"").skip(1);
@@ -166,7 +193,7 @@ mod tests {
                 _ => {}
             }
         }
-        let description = description(&Registry::with_builtins(), |_| true);
+        let description = description(&Registry::with_builtins(), |_| true, |_| true);
         let mut found = Vec::new();
         references(&description, &mut found);
         for reference in &found {

@@ -15,6 +15,8 @@ use plimsoll::protocol::{ReadMode, Scan};
 use plimsoll::runtime::{Distant, Latencies, NodeReport, ReadError, ReplicaStatus, Snapshot};
 use plimsoll::schedule::FAILURES;
 use plimsoll::table::catalog::{self, TABLES, TableState};
+use plimsoll_core::internal::figures;
+use plimsoll_core::internal::handle::Handle;
 use serde_json::{Value as Json, json};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
@@ -55,6 +57,10 @@ async fn overview(database: &Plimsoll) -> Json {
         health::is_half_restored(database)
     );
     let answered: Vec<ReplicaStatus> = reports.values().flatten().map(|report| report.status.clone()).collect();
+    let by_node = database
+        .figures_of(answered.iter().map(|status| status.node).collect())
+        .await;
+    let functions = figures::combined(by_node.values().flatten());
     let distant = Distant::among(&answered);
     let nodes = reports.iter().map(|(node, report)| match report {
         Ok(report) => member(report, &answered, &distant),
@@ -78,6 +84,7 @@ async fn overview(database: &Plimsoll) -> Json {
         "restoring": is_half_restored,
         "tables": tables,
         "schedule": schedule,
+        "functions": functions.iter().map(figures::shown).collect::<Vec<_>>(),
     })
 }
 

@@ -6,21 +6,17 @@ use axum::http::HeaderMap;
 use axum::http::request::Parts;
 use percent_encoding::percent_decode_str;
 use plimsoll::Plimsoll;
-use plimsoll::codec::Datum;
 use plimsoll::id::{NoTransactionId, TransactionId};
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::protocol::ReadMode;
-use plimsoll::table::range_of;
 use plimsoll::thunk::Operator;
 use plimsoll_core::internal::plain_at;
-use plimsoll_core::internal::reads::key_prefix;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
 
-use crate::exact;
 use crate::problem::Problem;
-use crate::typed::{Typed, unknown_keys};
+use crate::typed::{Typed, within};
 
 /// The header that names a transaction, so that it takes effect once however often it is sent.
 pub(crate) const IDEMPOTENCY_KEY: &str = "idempotency-key";
@@ -137,41 +133,15 @@ impl Span {
         source: (&Plimsoll, ReadMode),
         typed: Option<&mut Typed>,
     ) -> Result<KeyRange, Problem> {
-        let Some((table, typed)) = self.table.as_deref().zip(typed) else {
-            return self.within(KeyRange::from(Key::default()), |text| form.key(text));
-        };
-        if [&self.prefix, &self.from, &self.to].iter().all(|bound| bound.is_none()) {
-            return Ok(range_of(table));
-        }
-        let key_type = typed
-            .key_type(source, table)
-            .await?
-            .ok_or_else(|| Problem::bad(unknown_keys(table)))?;
-        self.within(range_of(table), |text| {
-            let parts = match exact::key(text) {
-                Some(Datum::List(parts)) => parts,
-                one => vec![one.unwrap_or_else(|| Datum::Text(text.to_owned()))],
-            };
-            key_prefix(table, key_type, &parts).ok_or_else(|| {
-                Problem::bad(format!(
-                    "{text:?} does not begin a key of type {key_type}; write its first parts as a JSON list"
-                ))
-            })
-        })
-    }
-
-    fn within(&self, all: KeyRange, key: impl Fn(&str) -> Result<Key, Problem>) -> Result<KeyRange, Problem> {
-        let key = |text: &Option<String>| text.as_deref().map(&key).transpose();
-        match (key(&self.prefix)?, key(&self.from)?, key(&self.to)?) {
-            (Some(prefix), None, None) => Ok(KeyRange::prefix(prefix)),
-            (None, from, to) => {
-                let from = from.unwrap_or_else(|| all.start().clone());
-                Ok(match to.or(all.end().cloned()) {
-                    Some(to) => KeyRange::new(from, to),
-                    None => KeyRange::from(from),
-                })
-            }
-            _ => Err(Problem::bad("give either `prefix`, or `from` and `to`")),
+        let bounds = [&self.prefix, &self.from, &self.to].map(Option::as_deref);
+        match self.table.as_deref().zip(typed) {
+            Some((table, typed)) => typed.range(source, table, None, bounds).await?.map_err(Problem::bad),
+            None => within(
+                KeyRange::from(Key::default()),
+                bounds,
+                |text| form.key(text),
+                Problem::bad,
+            ),
         }
     }
 }

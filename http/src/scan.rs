@@ -5,10 +5,10 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use plimsoll::key::{Direction, Key, Value};
+use plimsoll::key::{Direction, Key, KeyRange, Value};
 use plimsoll::protocol::{ReadMode, Scan};
 use plimsoll::runtime::{Entries, Snapshot};
-use plimsoll::table::{Cursor, range_of};
+use plimsoll::table::Cursor;
 use plimsoll::transaction::Versioned;
 use plimsoll_core::internal::reads::{Found, Walk, rest_of};
 use serde::Deserialize;
@@ -18,9 +18,9 @@ use crate::Door;
 use crate::caller::Allowed;
 use crate::flight::{COUNTED_FROM, Need};
 use crate::limits::PAGE_BYTES;
-use crate::parameters::{Form, Parameters, Span, read_mode};
+use crate::parameters::{Form, Parameters, read_mode};
 use crate::problem::Problem;
-use crate::typed::Typed;
+use crate::typed::{Typed, within};
 
 /// Entries of one answer, unless the request says otherwise, and at most.
 const LIMIT: usize = 100;
@@ -113,20 +113,19 @@ pub(crate) async fn scan(
             Direction::Forward
         },
     );
-    let span = Span {
-        table: index.clone().or(table.clone()),
-        prefix,
-        from,
-        to,
-    };
-    let range = match (&index, &mut typed) {
-        (Some(_), None) => return Err(Problem::bad("`index` needs its `table`")),
-        // Only its entries say of which type its keys are.
-        (Some(index), Some(typed)) => match typed.key_type(source, index).await? {
-            Some(_) => span.range(form, source, Some(typed)).await?,
-            None => range_of(index),
-        },
-        (None, typed) => span.range(form, source, typed.as_mut()).await?,
+    let bounds = [&prefix, &from, &to].map(Option::as_deref);
+    let range = match table.as_deref().zip(typed.as_mut()) {
+        Some((table, typed)) => typed
+            .range(source, table, index.as_deref(), bounds)
+            .await?
+            .map_err(Problem::bad)?,
+        None if index.is_some() => return Err(Problem::bad("`index` needs its `table`")),
+        None => within(
+            KeyRange::from(Key::default()),
+            bounds,
+            |text| form.key(text),
+            Problem::bad,
+        )?,
     };
     let (mut scan, cursor) = (
         Scan {

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use plimsoll::Plimsoll;
 use plimsoll::codec::{Datum, decode_value};
-use plimsoll::key::{Key, Value};
+use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::protocol::{Query, ReadMode, Refusal, Scan};
 use plimsoll::runtime::ReadError;
 use plimsoll::table::catalog::TABLES;
 use plimsoll::table::{KeyType, name_in, range_of};
 use plimsoll_core::internal::annex_at;
+use plimsoll_core::internal::reads::key_prefix;
 use serde_json::{Value as Json, json};
 
 use crate::exact;
@@ -101,8 +102,59 @@ impl Typed {
             .or_else(|| encoded(Datum::Text(text.to_owned())));
         Ok(key.ok_or_else(|| format!("{text:?} is not a key of type {key_type}; write several parts as a JSON list")))
     }
+
+    /// The keys of a table or its index within a prefix, a start and an end, each of which is the first
+    /// parts of a key in JSON. It fails like [`Typed::key`].
+    #[doc(hidden)]
+    pub async fn range(
+        &mut self,
+        source: (&Plimsoll, ReadMode),
+        table: &str,
+        index: Option<&str>,
+        bounds: [Option<&str>; 3],
+    ) -> Result<Result<KeyRange, String>, ReadError> {
+        let name = index.unwrap_or(table);
+        if index.is_none() && bounds == [None; 3] {
+            return Ok(Ok(range_of(name)));
+        }
+        let Some(key_type) = self.key_type(source, name).await? else {
+            // Only its entries say of which type the keys of an index are, so this one is empty.
+            return Ok(index.map(range_of).ok_or_else(|| unknown_keys(table)));
+        };
+        let key = |text: &str| {
+            let parts = match exact::key(text) {
+                Some(Datum::List(parts)) => parts,
+                one => vec![one.unwrap_or_else(|| Datum::Text(text.to_owned()))],
+            };
+            key_prefix(name, key_type, &parts).ok_or_else(|| {
+                format!("{text:?} does not begin a key of type {key_type}; write its first parts as a JSON list")
+            })
+        };
+        Ok(within(range_of(name), bounds, key, String::from))
+    }
 }
 
-pub(crate) fn unknown_keys(table: &str) -> String {
+/// The part of `all` that lies within a prefix, a start and an end.
+pub(crate) fn within<E>(
+    all: KeyRange,
+    bounds: [Option<&str>; 3],
+    key: impl Fn(&str) -> Result<Key, E>,
+    error: fn(&'static str) -> E,
+) -> Result<KeyRange, E> {
+    let [prefix, from, to] = bounds.map(|text| text.map(&key).transpose());
+    match (prefix?, from?, to?) {
+        (Some(prefix), None, None) => Ok(KeyRange::prefix(prefix)),
+        (None, from, to) => {
+            let from = from.unwrap_or_else(|| all.start().clone());
+            Ok(match to.or(all.end().cloned()) {
+                Some(to) => KeyRange::new(from, to),
+                None => KeyRange::from(from),
+            })
+        }
+        _ => Err(error("give either `prefix`, or `from` and `to`")),
+    }
+}
+
+fn unknown_keys(table: &str) -> String {
     format!("the type of the keys of table {table:?} is not known; see `plimsoll tables`")
 }

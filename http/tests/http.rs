@@ -4,6 +4,7 @@
 
 mod arguments;
 mod batch;
+mod figures;
 mod grouped;
 mod guards;
 mod live;

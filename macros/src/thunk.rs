@@ -89,6 +89,7 @@ fn expand_as(
             #partitions
         }
     });
+    let refusal_type = refusal_type(returned);
     let made = format!("The {word} [`{kind}`] with these arguments.");
     Ok(quote! {
         #(#docs)*
@@ -103,6 +104,7 @@ fn expand_as(
             const NAME: &'static str = #name;
             type Output = #output;
             #of_thunk
+            #refusal_type
 
             #[allow(clippy::clone_on_copy)]
             fn #method(&self, evaluation: &mut ::plimsoll::thunk::Evaluation<'_>)
@@ -125,6 +127,24 @@ fn expand_as(
         #[allow(dead_code, clippy::too_many_arguments)]
         #vis fn #function(#(#parameters),*) -> #kind {
             #kind { #(#values),* }
+        }
+    })
+}
+
+/// The method that names the function's error type, unless that is an `impl Trait`.
+fn refusal_type(returned: &ReturnType) -> Option<TokenStream> {
+    let ReturnType::Type(_, result) = returned else {
+        return None;
+    };
+    let text = quote!(#result).to_string();
+    let mut words = text.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
+    words.all(|word| word != "impl").then(|| {
+        quote! {
+            fn __refusal_type() -> ::core::option::Option<::plimsoll::macros::Probed> {
+                #[allow(unused_imports)]
+                use ::plimsoll::macros::Refuses as _;
+                ::plimsoll::macros::Returns::<#result>(::core::marker::PhantomData).refusal_type()
+            }
         }
     })
 }

@@ -46,7 +46,7 @@ impl Clocks {
 /// A monotonic clock that goes on while the machine sleeps. So waking up is no step of the wall
 /// clock, which nodes would doubt.
 #[cfg(any(target_os = "linux", target_os = "macos"))]
-fn uptime() -> Duration {
+pub(crate) fn uptime() -> Duration {
     use rustix::time::{ClockId, clock_gettime};
     #[cfg(target_os = "linux")]
     const CLOCK: ClockId = ClockId::Boottime;
@@ -57,7 +57,7 @@ fn uptime() -> Duration {
 
 #[cfg(not(any(target_os = "linux", target_os = "macos")))]
 #[allow(clippy::disallowed_methods, reason = "the roof reads the clocks and hands them down")]
-fn uptime() -> Duration {
+pub(crate) fn uptime() -> Duration {
     static FIRST: OnceLock<Instant> = OnceLock::new();
     // The second leaves room for an earlier start.
     Duration::from_secs(1) + FIRST.get_or_init(Instant::now).elapsed()

@@ -7,12 +7,16 @@ use plimsoll::protocol::{Query, ReadMode, Scan};
 use plimsoll::runtime::{ReadError, Rows};
 use plimsoll::table::range_of;
 use plimsoll::thunk::Registry;
+use plimsoll::time::Hlc;
+use plimsoll::transaction::Versioned;
 use plimsoll_core::internal::plain_at;
+use plimsoll_core::internal::reads::Walk;
 use plimsoll_http::typed::Typed;
 use serde_json::json;
 
+use super::times::RowLines;
 use super::{Answer, Failure};
-use crate::ask::shown::{Form, Found, json_line};
+use crate::ask::shown::{Form, Found};
 use crate::ask::source::Source;
 
 /// Which snapshots there are.
@@ -46,14 +50,20 @@ pub(super) struct Span {
     /// Only the rows of this table. Each is printed as JSON, with its typed key and value.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["prefix", "from", "to", "hex"])]
     pub(super) table: Option<String>,
+    #[command(flatten)]
+    bounds: Bounds,
+}
+
+#[derive(Args)]
+struct Bounds {
     /// Only keys with this prefix.
-    #[arg(long, value_name = "P", conflicts_with_all = ["from", "to"])]
+    #[arg(long, value_name = "P", allow_negative_numbers = true, conflicts_with_all = ["from", "to"])]
     prefix: Option<String>,
     /// Only this key and those after it.
-    #[arg(long, value_name = "A")]
+    #[arg(long, value_name = "A", allow_negative_numbers = true)]
     from: Option<String>,
     /// Only keys before this one.
-    #[arg(long, value_name = "B")]
+    #[arg(long, value_name = "B", allow_negative_numbers = true)]
     to: Option<String>,
 }
 
@@ -82,8 +92,18 @@ pub(crate) struct GetArguments {
 #[derive(Args)]
 #[command(after_help = MODES)]
 pub(crate) struct ScanArguments {
+    /// Only the rows of this table. Each is printed as JSON, with its typed key and value. A bound is
+    /// then the first parts of a key in JSON, such as `7` or `["ann"]`.
+    #[arg(long, value_name = "NAME", conflicts_with = "hex")]
+    table: Option<String>,
+    /// Read in the order of this index of the table, to whose keys the bounds then apply.
+    #[arg(long, value_name = "NAME", requires = "table")]
+    index: Option<String>,
     #[command(flatten)]
-    span: Span,
+    bounds: Bounds,
+    /// Read from the last key to the first.
+    #[arg(long)]
+    reverse: bool,
     /// Maximum number of entries.
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
@@ -98,12 +118,12 @@ pub(crate) struct ScanArguments {
 impl GetArguments {
     pub(crate) fn run(&self, thunks: &Registry) -> Result<Answer, Failure> {
         self.source.with(thunks, async |database| match &self.table {
-            Some(table) => self.ask_for_row(database, table).await,
+            Some(table) => self.ask_for_row(database, thunks, table).await,
             None => self.ask(database).await,
         })
     }
 
-    async fn ask_for_row(&self, database: &Plimsoll, table: &str) -> Result<Answer, Failure> {
+    async fn ask_for_row(&self, database: &Plimsoll, thunks: &Registry, table: &str) -> Result<Answer, Failure> {
         let mut typed = Typed::of(database).await;
         let key = typed
             .key(database, table, &self.key)
@@ -116,7 +136,7 @@ impl GetArguments {
             .map_err(not_read)?;
         let found = answer.keys.into_iter().next().flatten();
         let mut json = typed.row(&key, found.as_ref().map(|found| &found.value));
-        let line = json_line(&json);
+        let line = RowLines::new(thunks, Some(table)).line(&json);
         json["at"] = json!(at.to_string());
         Ok(match found {
             Some(_) => Answer::new(line, json),
@@ -147,10 +167,16 @@ impl GetArguments {
 
 impl Span {
     pub(super) fn range(&self, form: Form) -> Result<KeyRange, String> {
-        let key = |text: &String| form.key(text);
-        if let Some(table) = &self.table {
-            return Ok(range_of(table));
+        match &self.table {
+            Some(table) => Ok(range_of(table)),
+            None => self.bounds.range(form),
         }
+    }
+}
+
+impl Bounds {
+    fn range(&self, form: Form) -> Result<KeyRange, String> {
+        let key = |text: &String| form.key(text);
         if let Some(prefix) = &self.prefix {
             return Ok(KeyRange::prefix(key(prefix)?));
         }
@@ -165,30 +191,58 @@ impl Span {
 
 impl ScanArguments {
     pub(crate) fn run(&self, thunks: &Registry) -> Result<Answer, Failure> {
-        self.source.with(thunks, async |database| self.ask(database).await)
+        self.source
+            .with(thunks, async |database| self.ask(database, thunks).await)
     }
 
-    async fn ask(&self, database: &Plimsoll) -> Result<Answer, Failure> {
-        let range = self.span.range(self.found.form).map_err(Failure::Usage)?;
+    /// The entries with their snapshot. One more than the limit shows whether there are more.
+    async fn read(&self, database: &Plimsoll, range: KeyRange) -> Result<(Hlc, Vec<(Key, Versioned)>), Failure> {
+        let (mode, limit) = (self.snapshot.mode, self.limit as usize + 1);
+        let scan = match self.reverse {
+            true => Scan::backward(range, limit),
+            false => Scan::forward(range, limit),
+        };
+        let (Some(table), Some(_)) = (&self.table, &self.index) else {
+            let Rows { at, answer } = database.read(mode, Query::scan(scan)).await.map_err(not_read)?;
+            return Ok((at, answer.ranges.into_iter().flatten().collect()));
+        };
+        let snapshot = database.snapshot(mode).await.map_err(not_read)?;
+        let (mut walk, mut rows) = (Walk::new(table, scan, true), Vec::new());
+        while let Some(query) = walk.query() {
+            let answer = snapshot.read(query).await.map_err(not_read)?;
+            let found = walk.take(answer.keys, answer.ranges);
+            let found = found.map_err(|stuck| Failure::Failed(stuck.to_string()))?;
+            rows.extend(found.into_iter().map(|row| (row.key, row.stored)));
+        }
+        Ok((snapshot.at(), rows))
+    }
+
+    async fn ask(&self, database: &Plimsoll, thunks: &Registry) -> Result<Answer, Failure> {
+        let mut typed = None;
+        let range = match &self.table {
+            Some(table) => {
+                let (typed, Bounds { prefix, from, to }) = (typed.insert(Typed::of(database).await), &self.bounds);
+                let (source, bounds) = ((database, self.snapshot.mode), [prefix, from, to].map(Option::as_deref));
+                typed
+                    .range(source, table, self.index.as_deref(), bounds)
+                    .await
+                    .map_err(not_read)?
+            }
+            None => self.bounds.range(self.found.form),
+        };
+        let (at, mut entries) = self.read(database, range.map_err(Failure::Usage)?).await?;
         let limit = self.limit as usize;
-        // One more than the limit shows whether there are more.
-        let query = Query::scan(Scan::forward(range, limit + 1));
-        let Rows { at, answer } = database.read(self.snapshot.mode, query).await.map_err(not_read)?;
-        let mut entries: Vec<_> = answer.ranges.into_iter().flatten().collect();
         let is_more = entries.len() > limit;
         entries.truncate(limit);
         let (form, mut text, mut rows) = (self.found.form, String::new(), Vec::new());
-        let mut typed = match self.span.table {
-            Some(_) => Some(Typed::of(database).await),
-            None => None,
-        };
+        let lines = RowLines::new(thunks, self.table.as_deref());
         for (key, found) in &entries {
             let mut row = match &mut typed {
                 Some(typed) => typed.row(key, Some(&found.value)),
                 None => json!({ "key": form.json(key.as_bytes()), "value": self.found.json(key, &found.value) }),
             };
             text += &match typed {
-                Some(_) => json_line(&row),
+                Some(_) => lines.line(&row),
                 None => format!(
                     "{}\t{}\n",
                     form.line(key.as_bytes()),
@@ -199,7 +253,8 @@ impl ScanArguments {
             rows.push(row);
         }
         if is_more {
-            eprintln!("only the first {limit} entries are shown; see --limit and --from");
+            let bound = if self.reverse { "--to" } else { "--from" };
+            eprintln!("only the first {limit} entries are shown; see --limit and {bound}");
         }
         Ok(Answer::new(
             text,

@@ -59,6 +59,8 @@ export interface Options {
   token?: string | undefined;
   /** How long a call keeps trying, 10 seconds by default. */
   deadlineMs?: number | undefined;
+  /** Whether a call is refused if the program does not know one of its fields. */
+  strict?: boolean | undefined;
 }
 
 export interface StreamOptions {
@@ -206,8 +208,29 @@ interface Page {
   next: string | null;
 }
 
-/** A database. Any number of calls may be under way at once. */
-export class Plimsoll {
+type Member<T, Name> = Name extends keyof T ? T[Name] : unknown;
+
+/** The names of the `thunks`, `queries` or `tables` of a generated `Api`. */
+export type NameIn<Api, Kind> = keyof Member<Api, Kind> & string;
+
+/** A part of one of those, such as the `output` of a query. */
+export type TypeIn<Api, Kind, Name, Part> = Member<Member<Member<Api, Kind>, Name>, Part>;
+
+/** Closes a signature to clients with an `Api`, so that a wrong call cannot fall back on it. */
+type Untyped<Api, T> = unknown extends Api ? T : never;
+
+/** Closes one to the others, where `call<any>` would otherwise choose it. */
+type Typed<Api, T> = unknown extends Api ? never : T;
+
+/** The name of a query, if it requires no argument. */
+type Bare<Api, Name> = Record<string, never> extends TypeIn<Api, "queries", Name, "arguments"> ? Typed<Api, Name> : never;
+
+/**
+ * A database. Any number of calls may be under way at once.
+ *
+ * With the `Api` that a program's `generate typescript` prints, names and types are checked.
+ */
+export class Plimsoll<Api = unknown> {
   /** The node that is asked first comes first. */
   nodes: string[];
   /** Sent with every request. */
@@ -227,7 +250,7 @@ export class Plimsoll {
   });
 
   /** @param nodes Addresses like `http://127.0.0.1:7480`. */
-  constructor(nodes: readonly string[], { token, deadlineMs = 10_000 }: Options = {}) {
+  constructor(nodes: readonly string[], { token, deadlineMs = 10_000, strict }: Options = {}) {
     if (typeof nodes === "string" || nodes.length === 0) {
       throw new TypeError('give an array of at least one node, like ["http://127.0.0.1:7480"]');
     }
@@ -236,15 +259,29 @@ export class Plimsoll {
     }
     this.nodes = [...nodes].map((node: string | URL) => baseOf(String(node)));
     this.headers = token ? { Authorization: "Bearer " + token.trim() } : {};
+    if (strict) this.headers.Prefer = "handling=strict";
     this.deadlineMs = deadlineMs;
   }
 
   /** Runs a thunk, such as `bank.transfer` or `bank.transfer@2`, and returns its output. */
+  call<Name extends NameIn<Api, "thunks">>(
+    thunk: Typed<Api, Name>,
+    args: TypeIn<Api, "thunks", Name, "arguments">,
+    id?: string,
+  ): Promise<TypeIn<Api, "thunks", Name, "output">>;
+  call<Output = unknown>(thunk: Untyped<Api, string>, args: unknown, id?: string): Promise<Output>;
   async call<Output = unknown>(thunk: string, args: unknown, id?: string): Promise<Output> {
     const path = "/v1/call/" + encodeURIComponent(thunk);
     const body = stringify(args);
     if (this.#asksForIds) id ??= await this.#idFor(thunk, args);
     return (await this.#submit("POST", path, body, id)).output as Output;
+  }
+
+  /** Returns the `detail` of an error of this function, or undefined unless it is a typed refusal. */
+  refusal<Name extends NameIn<Api, "thunks">>(name: Name, error: unknown): TypeIn<Api, "thunks", Name, "refusal"> | undefined;
+  refusal<Name extends NameIn<Api, "queries">>(name: Name, error: unknown): TypeIn<Api, "queries", Name, "refusal"> | undefined;
+  refusal(_: string, error: unknown): unknown {
+    return error instanceof Aborted ? error.detail : undefined;
   }
 
   /** Atomically runs operations like `{ add: { key: "n", number: 1 } }`. Returns their results. */
@@ -293,7 +330,11 @@ export class Plimsoll {
   /** Yields the keys and values with a prefix, in order and from one snapshot. */
   scan(prefix?: Data, mode?: string): AsyncGenerator<[Bytes, Bytes], void>;
   /** Yields the typed keys and rows of a table whose keys begin with the parts in `prefix`. */
-  scan<Key = unknown, Row = unknown>(prefix: readonly unknown[], rows: Rows): AsyncGenerator<[Key, Row], void>;
+  scan<Name extends NameIn<Api, "tables">>(
+    prefix: readonly unknown[],
+    rows: Rows & { table: Typed<Api, Name>; index?: TypeIn<Api, "tables", Name, "index"> },
+  ): AsyncGenerator<[TypeIn<Api, "tables", Name, "key">, TypeIn<Api, "tables", Name, "row">], void>;
+  scan<Key = unknown, Row = unknown>(prefix: readonly unknown[], rows: Untyped<Api, Rows>): AsyncGenerator<[Key, Row], void>;
   async *scan(prefix?: unknown, how: string | Rows = "strict"): AsyncGenerator<[unknown, unknown], void> {
     const query: Record<string, string> =
       typeof how === "string" ? { prefix: hex(toBytes((prefix ?? "") as Data)), mode: how } : rowsQuery(prefix, how);
@@ -320,6 +361,13 @@ export class Plimsoll {
   }
 
   /** Runs a query function, and returns its output. */
+  query<Name extends NameIn<Api, "queries">>(
+    name: Typed<Api, Name>,
+    args: TypeIn<Api, "queries", Name, "arguments">,
+    mode?: string,
+  ): Promise<TypeIn<Api, "queries", Name, "output">>;
+  query<Name extends NameIn<Api, "queries">>(name: Bare<Api, Name>): Promise<TypeIn<Api, "queries", Name, "output">>;
+  query<Output = unknown>(name: Untyped<Api, string>, args?: unknown, mode?: string): Promise<Output>;
   async query<Output = unknown>(name: string, args?: unknown, mode = "strict"): Promise<Output> {
     const path = `${queryPath(name, args)}&mode=${encodeURIComponent(mode)}`;
     try {
@@ -331,6 +379,15 @@ export class Plimsoll {
   }
 
   /** Yields the output of a query function, and again whenever it changes, without end. */
+  live<Name extends NameIn<Api, "queries">>(
+    name: Typed<Api, Name>,
+    args: TypeIn<Api, "queries", Name, "arguments">,
+    options?: StreamOptions,
+  ): AsyncGenerator<TypeIn<Api, "queries", Name, "output">, void>;
+  live<Name extends NameIn<Api, "queries">>(
+    name: Bare<Api, Name>,
+  ): AsyncGenerator<TypeIn<Api, "queries", Name, "output">, void>;
+  live<Output = unknown>(name: Untyped<Api, string>, args?: unknown, options?: StreamOptions): AsyncGenerator<Output, void>;
   live<Output = unknown>(name: string, args?: unknown, { signal }: StreamOptions = {}): AsyncGenerator<Output, void> {
     const outputs = closable(signal, (closed) => this.#subscriptions.outputs(name, args, this.deadlineMs, closed));
     return outputs as AsyncGenerator<Output, void>;
@@ -341,6 +398,18 @@ export class Plimsoll {
    * connection is lost or restored. It outlasts aborts and outages, and ends only with an error that
    * would repeat, such as a refused token or wrong arguments. Returns a function that stops it.
    */
+  subscribe<Name extends NameIn<Api, "queries">>(
+    name: Typed<Api, Name>,
+    args: TypeIn<Api, "queries", Name, "arguments">,
+    listener: (update: Update<TypeIn<Api, "queries", Name, "output">>) => void,
+    options?: StreamOptions,
+  ): () => void;
+  subscribe<Output = unknown>(
+    name: Untyped<Api, string>,
+    args: unknown,
+    listener: (update: Update<Output>) => void,
+    options?: StreamOptions,
+  ): () => void;
   subscribe<Output = unknown>(
     name: string,
     args: unknown,

@@ -28,7 +28,7 @@ pub(crate) mod probe;
 mod read;
 pub(super) mod row;
 pub(super) mod sample;
-mod shape;
+pub(crate) mod shape;
 pub(super) mod shortcuts;
 mod spelled;
 #[cfg(test)]

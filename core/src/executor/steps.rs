@@ -469,8 +469,13 @@ impl<V: Versions> SerialExecutor<V> {
             return Ok(effects);
         }
         let run = || self.registry().evaluate_parsed(header, at, view);
+        let count = |adopted: &Effects| {
+            if !view.is_abandoned() {
+                self.registry().count_adopted(&header.call.thunk, adopted);
+            }
+        };
         let effects = match self.registry().unless_own(header.build()) {
-            None => known().map_or_else(run, Ok)?,
+            None => known().inspect(count).map_or_else(run, Ok)?,
             Some(build) if journal.stands_in(at, build) => run().unwrap_or_else(|_| Effects::void()),
             Some(build) => {
                 return Err(UnknownThunk {

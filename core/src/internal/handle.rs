@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::arguments::Ignored;
+use super::figures::Figures;
 use crate::engine::LongRun;
 use crate::id::{NodeId, TransactionId};
 use crate::key::Value;
@@ -21,6 +22,10 @@ pub trait Handle {
     /// For how long these nodes have run. Those that do not answer are left out, and so are those
     /// of releases before 0.4.0.
     fn uptimes_of(&self, nodes: Vec<NodeId>) -> impl Future<Output = BTreeMap<NodeId, Duration>> + Send;
+
+    /// The figures of their functions, likewise. The replicas of an embedded database share theirs,
+    /// which are listed under the first.
+    fn figures_of(&self, nodes: Vec<NodeId>) -> impl Future<Output = BTreeMap<NodeId, Vec<Figures>>> + Send;
 
     /// The queries and dry runs that have been running for seconds, likewise.
     fn long_runs_of(&self, nodes: Vec<NodeId>) -> impl Future<Output = BTreeMap<NodeId, Vec<LongRun>>> + Send;

@@ -12,6 +12,7 @@ use crate::limits::RECORD_BYTES_MAX;
 use crate::protocol::node::Node;
 use crate::query::{Query, ReadMode};
 use crate::table::{Indexing, KeyType, RowError, Table, TableKey, range_of};
+use crate::thunk::meter::Meter;
 use crate::thunk::{Effects, QueryFn, Registry, Resolution};
 use crate::time::Hlc;
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction};
@@ -95,18 +96,26 @@ pub fn queried(
 }
 
 /// Runs a query function on this thread. Returns `None` if this replica cannot, and `Some(None)` if
-/// it takes too long for that.
+/// it takes too long for that or is not registered.
 pub fn run_here<Q: QueryFn>(
     reader: &LocalReader,
     (mode, registry): (ReadMode, &Registry),
     query: &Q,
 ) -> Option<Option<Queried<Q::Output>>> {
     let id = query_id(Q::NAME);
-    let run = reader.run(mode, |at, view| {
+    let Some(meter) = registry.query_meter(&id) else {
+        return Some(None);
+    };
+    let (run, cost) = reader.run(mode, |at, view| {
+        let _timer = meter.and_then(Meter::start);
         let run = || Queried::run((&id, None), (at, view), LOCAL_COST_MAX, |db| query.run(db));
         is_active(registry, view, None).then(run)
     })?;
-    Some(Some(run).filter(|run| !matches!(run.result, Err(Abort::TooCostly { .. }))))
+    if matches!(run.result, Err(Abort::TooCostly { .. })) {
+        return Some(None);
+    }
+    meter.inspect(|meter| meter.count(run.result.as_ref().err(), cost));
+    Some(Some(run))
 }
 
 /// When a row expires by the rule of its table.

@@ -15,6 +15,7 @@ pub(crate) struct Header<'a> {
     pub(crate) call: Submitted<'a>,
     /// What the node that admitted it has added.
     pub(crate) mark: Option<Marked>,
+    pub(crate) is_tentative: bool,
 }
 
 impl<'a> Header<'a> {
@@ -24,6 +25,15 @@ impl<'a> Header<'a> {
             transaction,
             call: Submitted::parse(&transaction.thunk, &transaction.arguments),
             mark: Marked::of(&transaction.footprint),
+            is_tentative: false,
+        }
+    }
+
+    /// For a run whose result may be thrown away, which does not count as a call of its thunk.
+    pub(crate) fn tentative(transaction: &'a Transaction) -> Self {
+        Self {
+            is_tentative: true,
+            ..Self::of(transaction)
         }
     }
 

@@ -17,6 +17,7 @@ use crate::codec::{self, Outline};
 use crate::key::{Key, Value};
 use crate::limits::THUNK_NAME_BYTES_MAX;
 use crate::thunk::job::MAINTENANCE_PREFIX;
+use crate::thunk::schema::probe::{Probed, probed};
 use crate::thunk::{Evaluation, Registry, RegistryError, catch};
 use crate::transaction::{Abort, ThunkId};
 
@@ -35,6 +36,7 @@ pub struct Definition {
     pub(crate) declared: &'static [Index],
     pub(super) migrations: Vec<(&'static str, ForRow)>,
     pub(super) rows: Arc<dyn Rows>,
+    pub(crate) row_type: Probed,
     pub(super) key_type: Vec<u8>,
     pub(crate) partition: Option<Component>,
     pub(super) types: Types,
@@ -84,6 +86,7 @@ where
             type_names: std::any::type_name::<(K, V)>(),
             declared: table.declared,
             migrations: Vec::new(),
+            row_type: probed::<V>(),
             key_type: table.key_type(),
             partition: table.partition.map(|component| component()),
             types: Types {
@@ -224,6 +227,12 @@ impl Definition {
         all.filter(|(_, entry)| entry.kind == Kind::Unique)
             .map(|(key, _)| Key::new(key))
             .collect()
+    }
+
+    /// The indexes that can be scanned.
+    pub(crate) fn index_names(&self) -> Vec<&'static str> {
+        let kept = self.declared.iter().filter(|index| !index.is_retired);
+        kept.map(|index| index.name).collect()
     }
 
     /// The type of the keys of one of its indexes.

@@ -7,6 +7,7 @@ use uuid::Uuid;
 use super::{TableKey, name_in};
 use crate::codec::Datum;
 use crate::key::{Key, Value};
+use crate::thunk::schema::types::Type;
 use crate::time::Hlc;
 
 /// The type of a table's keys, as far as its encoding tells.
@@ -112,6 +113,27 @@ impl<'a> KeyType<'a> {
         let mut rest = &key.as_bytes()[table.len() + 1..];
         let datum = self.take(&mut rest)?;
         rest.is_empty().then_some((table, datum))
+    }
+
+    /// The type of what [`decode`](KeyType::decode) gives; `None` if a component is not described.
+    pub(crate) fn in_json(self) -> Option<Type> {
+        let of = |part| {
+            Some(match part {
+                Part::Array(_) | Part::Plain(b'y') => Type::Bytes,
+                Part::Optional(inner) => Type::Nullable(Box::new(inner.in_json()?)),
+                Part::Plain(b'f' | b'd') => Type::Float,
+                Part::Plain(b'!') => Type::Bool,
+                Part::Plain(b't') => Type::TimeText,
+                Part::Plain(b'u' | b's') => Type::Text,
+                Part::Plain(letter) => {
+                    let (width, is_signed) = integer(letter)?;
+                    let bits = 8 * width as u32;
+                    Type::Integer { bits, is_signed }
+                }
+            })
+        };
+        let parts = self.parts()?.into_iter().map(of).collect::<Option<Vec<_>>>()?;
+        Some(<[Type; 1]>::try_from(parts).map_or_else(Type::Tuple, |[one]| one))
     }
 
     /// The key of a row as `table[key]`, or as its bytes if it is not of this type.

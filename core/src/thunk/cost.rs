@@ -30,6 +30,13 @@ pub struct Effects {
 }
 
 impl Effects {
+    pub(super) fn abort(&self) -> Option<&Abort> {
+        match &self.outcome {
+            Outcome::Committed(_) => None,
+            Outcome::Aborted(abort) => Some(abort),
+        }
+    }
+
     /// The effects of a record that its build does not run.
     pub(crate) fn void() -> Self {
         Self::aborted(

@@ -86,6 +86,7 @@ impl<'a> Evaluation<'a> {
     #[deprecated(since = "0.2.0", note = "use `Registry::evaluate`")]
     pub fn new(transaction: &'a Transaction, now: Timestamp, view: &'a dyn View) -> Self {
         let invocation = Invocation {
+            is_tentative: true,
             id: transaction.id,
             thunk: &transaction.thunk,
             arguments: &transaction.arguments,

@@ -20,6 +20,8 @@ pub(super) struct Invocation<'a> {
     pub(super) run: Option<Run>,
     /// Whether its record names a build.
     pub(super) is_marked: bool,
+    /// See [`Header::tentative`].
+    pub(super) is_tentative: bool,
 }
 
 impl<'a> Invocation<'a> {
@@ -36,6 +38,7 @@ impl<'a> Invocation<'a> {
             cost: 0,
             run: call.run(),
             is_marked: header.build().is_some(),
+            is_tentative: header.is_tentative,
         }
     }
 }

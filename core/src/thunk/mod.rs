@@ -33,6 +33,7 @@ pub(crate) mod job;
 mod level;
 mod live;
 pub(crate) mod lookahead;
+pub(crate) mod meter;
 mod operator;
 mod partitions;
 pub(crate) mod protected;
@@ -41,6 +42,7 @@ mod registry;
 mod reservation;
 mod resolve;
 mod schedule;
+pub(crate) mod schema;
 mod shown;
 mod twice;
 pub(crate) mod unwind;
@@ -189,4 +191,10 @@ pub trait Thunk: Serialize + DeserializeOwned + 'static {
     /// The thunk refuses ([`Abort::Refused`]), or a call of the evaluation fails: return such an
     /// error with `?`. After an error the transaction has no effect.
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Self::Output, Abort>;
+
+    /// The function's own error type, which the attribute notes for generated clients.
+    #[doc(hidden)]
+    fn __refusal_type() -> Option<schema::probe::Probed> {
+        None
+    }
 }

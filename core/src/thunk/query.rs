@@ -10,6 +10,7 @@ use super::build::Build;
 use super::cost::{Effects, Metered};
 use super::invocation::Invocation;
 use super::live::Live;
+use super::schema::probe::Probed;
 use super::unwind::catch;
 use super::view::{Portion, View};
 use super::{Evaluation, Thunk};
@@ -40,6 +41,12 @@ pub trait QueryFn: Serialize + DeserializeOwned + 'static {
     ///
     /// The function refuses, or one of its reads fails.
     fn run(&self, evaluation: &mut Evaluation<'_>) -> Result<Self::Output, Abort>;
+
+    /// The function's own error type, which the attribute notes for generated clients.
+    #[doc(hidden)]
+    fn __refusal_type() -> Option<Probed> {
+        None
+    }
 }
 
 /// Lets a query share the conversions of a thunk's arguments and output.
@@ -54,6 +61,10 @@ impl<Q: QueryFn> Thunk for AsThunk<Q> {
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Q::Output, Abort> {
         self.0.run(evaluation)
+    }
+
+    fn __refusal_type() -> Option<Probed> {
+        Q::__refusal_type()
     }
 }
 
@@ -89,13 +100,13 @@ pub struct Queried<O = Value> {
 }
 
 impl<O> Queried<O> {
-    /// Runs `function` over the snapshot `at`, for at most `cost_max`.
+    /// Runs `function` over the snapshot `at`, for at most `cost_max`. Also returns its cost.
     pub(crate) fn run(
         (thunk, build): (&ThunkId, Option<Build>),
         (at, stored): (Hlc, &dyn View),
         cost_max: u64,
         function: impl FnOnce(&mut Evaluation<'_>) -> Result<O, Abort>,
-    ) -> Self {
+    ) -> (Self, u64) {
         let (rules, id, now) = (Rules::Level5, TransactionId::from_u128(0), Timestamp::last_at(at));
         let invocation = Invocation {
             id,
@@ -106,6 +117,7 @@ impl<O> Queried<O> {
             cost: 0,
             run: None,
             is_marked: true,
+            is_tentative: false,
         };
         let basis = RefCell::new(Basis {
             at,
@@ -126,13 +138,13 @@ impl<O> Queried<O> {
                 message,
             })
         });
-        let until = evaluation.until.get();
+        let (until, cost) = (evaluation.until.get(), evaluation.cost());
         let (result, mut basis) = (
             evaluation.finish().and(result).map_err(Abort::within_bounds),
             view.basis.into_inner(),
         );
         basis.until = basis.until.min(until);
-        Self { result, basis }
+        (Self { result, basis }, cost)
     }
 }
 

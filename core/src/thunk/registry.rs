@@ -4,6 +4,7 @@ mod arguments;
 mod code;
 mod destination;
 mod list;
+mod meters;
 mod queries;
 mod switch;
 mod tables;
@@ -27,6 +28,7 @@ use super::build::Build;
 use super::cost::{Effects, Metered};
 use super::invocation::Invocation;
 use super::live::Live;
+use super::meter::{Clock, Meter};
 use super::twice;
 use super::unwind::catch;
 use super::{Evaluation, Level, Order, Reserve, Resolve, RunFailed, Thunk, View, Wrapped, register_builtins};
@@ -38,7 +40,8 @@ use crate::table::deletion::DeleteLater;
 use crate::time::Timestamp;
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId, ThunkName, Transaction, hash_of_name};
 use arguments::Arguments;
-use code::{Code, CodeOf};
+use code::{Code, CodeOf, Types};
+use meters::Function;
 
 /// The prefix of the names of Plimsoll's own thunks. No other thunk may use it.
 pub const RESERVED_PREFIX: &str = "plimsoll.";
@@ -48,8 +51,9 @@ pub const RESERVED_PREFIX: &str = "plimsoll.";
 #[derive(Clone, Default)]
 pub struct Registry {
     /// Ascending. Each evaluation looks for its thunk, which is quicker by hash than by order.
-    thunks: IndexMap<ThunkId, Arc<dyn Code>, BuildHasherDefault<NameHasher>>,
-    queries: BTreeMap<ThunkId, Arc<dyn Code>>,
+    thunks: IndexMap<ThunkId, Function, BuildHasherDefault<NameHasher>>,
+    queries: BTreeMap<ThunkId, Function>,
+    clock: Option<Clock>,
     evaluates_twice: bool,
     /// The layout of a database with groups, of which only handles make use.
     layout: Option<Arc<dyn Any + Send + Sync>>,
@@ -223,7 +227,8 @@ impl Registry {
             return Err(RegistryError::TooMany);
         }
         self.wraps |= Wrapped::is(&id);
-        self.thunks.insert_sorted(id, code);
+        let function = Function::new(&id, false, code, self.clock);
+        self.thunks.insert_sorted(id, function);
         Ok(self)
     }
 
@@ -453,7 +458,7 @@ impl Registry {
         if let Some(queried) = self.run_query(transaction, (now.hlc, view)) {
             return Ok(queried.into_effects());
         }
-        let (header, footprint) = (&Header::of(transaction), &transaction.footprint);
+        let (header, footprint) = (&Header::tentative(transaction), &transaction.footprint);
         match header.call.kind {
             Kind::Switch => return Ok(self.declare_all((header, now), Access::Noted(Footprint::new()), view)),
             Kind::Bare => {}
@@ -530,6 +535,12 @@ impl Registry {
         let code = self.code(invocation.thunk)?;
         let evaluate = || self.run_code(code, invocation, access.clone(), view).0;
         let effects = evaluate();
+        if let Some(meter) = &code.meter
+            && !invocation.is_tentative
+            && !view.is_abandoned()
+        {
+            meter.count(effects.abort(), effects.cost);
+        }
         Ok(match self.evaluates_twice {
             false => effects,
             true => twice::agreed(invocation.thunk, effects, evaluate),
@@ -538,11 +549,12 @@ impl Registry {
 
     fn run_code(
         &self,
-        code: &dyn Code,
+        code: &Function,
         invocation: &Invocation<'_>,
         access: Access<'_>,
         view: &dyn View,
     ) -> (Effects, Footprint) {
+        let _timer = code.meter.as_deref().and_then(Meter::start);
         run_once(invocation, access, view, &|evaluation| {
             evaluation.shared_indexes.clone_from(&self.shared_indexes);
             code.evaluate(invocation.arguments, evaluation)
@@ -550,22 +562,26 @@ impl Registry {
     }
 
     /// The same as [`code`](Self::code), for a query too.
-    pub(super) fn any_code(&self, id: &ThunkId) -> Result<&dyn Code, UnknownThunk> {
-        self.queries.get(id).map_or_else(|| self.code(id), |code| Ok(&**code))
+    pub(super) fn any_code(&self, id: &ThunkId) -> Result<&Function, UnknownThunk> {
+        self.queries.get(id).map_or_else(|| self.code(id), Ok)
+    }
+
+    pub(crate) fn types_of(&self, id: &ThunkId) -> Option<Types> {
+        self.any_code(id).ok()?.types()
     }
 
     #[inline]
-    pub(super) fn code(&self, thunk: &ThunkId) -> Result<&dyn Code, UnknownThunk> {
-        self.find(thunk).map(Arc::as_ref).ok_or_else(|| self.unknown(thunk))
+    pub(super) fn code(&self, thunk: &ThunkId) -> Result<&Function, UnknownThunk> {
+        self.find(thunk).ok_or_else(|| self.unknown(thunk))
     }
 
     #[inline]
-    fn find(&self, thunk: &ThunkId) -> Option<&Arc<dyn Code>> {
+    fn find(&self, thunk: &ThunkId) -> Option<&Function> {
         self.find_named(thunk.borrowed())
     }
 
     #[inline]
-    fn find_named(&self, thunk: ThunkName<'_>) -> Option<&Arc<dyn Code>> {
+    fn find_named(&self, thunk: ThunkName<'_>) -> Option<&Function> {
         let (entries, hash) = (self.thunks.raw_entry_v1(), hash_of_name(thunk.name));
         Some(entries.from_hash(hash, move |known| thunk.is(known))?.1)
     }

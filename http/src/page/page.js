@@ -37,9 +37,14 @@
  *   next_due_ms: number | null,
  * }} Schedule
  * @typedef {{
+ *   name: string, kind: "thunk" | "query", version: number | null, calls: number, aborts: number,
+ *   panics: number, time_ms: number, highest_cost: number, cost_limit: number, costly: boolean,
+ *   subscribers: number,
+ * }} Figures
+ * @typedef {{
  *   asked: number[], now_ms: number | null, nodes: (Member | Silent)[], restoring: boolean,
  *   latency_bounds_ms: number[], backed_up_ms: number | null,
- *   tables: Table[] | null, schedule: Schedule | null,
+ *   tables: Table[] | null, schedule: Schedule | null, functions?: Figures[],
  * }} Cluster
  * @typedef {{ before: Member, after: Member }} Interval
  * @typedef {Record<string, number | null>} Sample
@@ -205,6 +210,10 @@ function* problems(cluster) {
   for (const table of cluster.tables?.filter((table) => table.failed) ?? []) {
     yield ["bad", `A build or migration of ${table.name} failed. \`plimsoll tables\` says why.`];
   }
+  for (const { name } of cluster.functions?.filter(({ costly }) => costly) ?? []) {
+    const advice = "Make it touch fewer rows, since it aborts beyond the limit.";
+    yield ["warn", `A call of ${name} has passed half of its cost limit. ${advice}`];
+  }
   const overdue = (cluster.now_ms ?? 0) - (cluster.schedule?.next_due_ms ?? Infinity);
   if (overdue > OVERDUE_MS) {
     const advice = "Check that the cluster commits, and that jobs are not added faster than run.";
@@ -330,6 +339,26 @@ function drawTables(cluster) {
     rows.push(make("tr", "", cell(name ?? "keys outside of tables"), cell(bytes(size)), note));
   }
   fill("tables", rows);
+}
+
+/** @param {Cluster} cluster */
+function drawFunctions({ functions = [] }) {
+  const rows = functions.map((one) => {
+    const share = ((100 * one.highest_cost) / one.cost_limit).toFixed(1);
+    const cells = [
+      cell((one.version ?? 1) > 1 ? `${one.name}@${one.version}` : one.name),
+      cell(one.kind, "faint"),
+      cell(count(one.calls)),
+      cell(count(one.aborts)),
+      cell(count(one.panics), one.panics ? "bad" : ""),
+      cell(duration(one.time_ms)),
+      cell(one.calls ? duration(one.time_ms / one.calls) : "–"),
+      cell(`${share} % of the limit`, one.costly ? "warn" : ""),
+      cell(one.kind === "query" ? count(one.subscribers) : "–"),
+    ];
+    return make("tr", "", ...cells);
+  });
+  fill("functions", rows);
 }
 
 /** @param {Cluster} cluster */
@@ -547,6 +576,7 @@ async function poll(earlier) {
   drawBackup(cluster);
   drawTables(cluster);
   drawSchedule(cluster);
+  drawFunctions(cluster);
   drawSlowest(members);
 }
 

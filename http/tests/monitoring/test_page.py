@@ -52,6 +52,7 @@ def test_every_member_and_its_load_are_shown(page, cluster, spawn):
         latest = chart.locator(".u-series", has_text=line).locator(".u-value")
         expect(latest).to_have_text(re.compile("[1-9]"))
     expect(page.locator("#slowest")).to_contain_text("workload.")
+    expect(page.locator("#functions")).to_contain_text(re.compile(r"workload\.\S+?thunk[1-9]"))
     expect(page.locator("#backup")).to_contain_text("No backup")
     run(*cluster.command("backup", cluster.directory / "archive"))
     expect(page.locator("#backup")).to_contain_text("The last backup is")

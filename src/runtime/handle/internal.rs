@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use plimsoll_core::internal::arguments::Ignored;
+use plimsoll_core::internal::figures::Figures;
 use plimsoll_core::internal::handle::Handle;
 use plimsoll_core::internal::pool::LongRun;
 
@@ -33,6 +34,17 @@ impl Handle for Plimsoll {
             _ => None,
         };
         self.poll(nodes, || Request::Uptime, uptime).await
+    }
+
+    async fn figures_of(&self, mut nodes: Vec<NodeId>) -> BTreeMap<NodeId, Vec<Figures>> {
+        let is_own = |node: &NodeId| self.shared.own.iter().any(|replica| replica.node == *node);
+        let first = nodes.iter().copied().filter(is_own).min();
+        nodes.retain(|node| Some(*node) == first || !is_own(node));
+        let figures = |response| match response {
+            Response::Figures(figures) => Some(figures),
+            _ => None,
+        };
+        self.poll(nodes, || Request::Figures, figures).await
     }
 
     async fn long_runs_of(&self, nodes: Vec<NodeId>) -> BTreeMap<NodeId, Vec<LongRun>> {

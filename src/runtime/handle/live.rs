@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::Shared;
 use futures_util::stream::{Stream, unfold};
+use plimsoll_core::internal::figures::add_subscribers;
 use plimsoll_core::internal::reads::{self, Due, Fingerprint, Update, query_call, query_id};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
@@ -139,6 +140,7 @@ impl Subscriber {
             }
         };
         queries.entry(id).or_default().subscribers += 1;
+        add_subscribers(&database.registry(), &topic.0, 1);
         Ok(Self {
             database: database.clone(),
             topic,
@@ -271,6 +273,7 @@ impl Subscriber {
 
 impl Drop for Subscriber {
     fn drop(&mut self) {
+        add_subscribers(&self.database.registry(), &self.topic.0, -1);
         let State {
             subscriptions,
             results,

@@ -91,7 +91,7 @@ impl Plimsoll {
     fn query_at_once<Q: QueryFn>(&self, mode: ReadMode, query: &Q) -> Option<Queried<Q::Output>> {
         let (mode, present) = self.shared.mode_at_once(mode).filter(|_| self.client.is_none())?;
         let (registry, mut run) = (self.registry(), None);
-        (self.has_replicas() && reads::is_query(&registry, &query_id(Q::NAME))).then_some(())?;
+        self.has_replicas().then_some(())?;
         let run_here = |reader: &LocalReader| reads::run_here(reader, (mode, &registry), query);
         try_on_evaluation_stack(&mut || run = self.shared.read_here(run_here));
         let run = run??;

@@ -282,6 +282,7 @@ impl Plimsoll {
                 return Ok(Response::Process(process.status()));
             }
             Request::Uptime => return Ok(Response::Uptime(Duration::from_micros(self.shared.now().0))),
+            Request::Figures => return Ok(Response::Figures(self.shared.code.figures())),
             Request::LongRuns => return Ok(Response::LongRuns(own.pool.long_runs())),
             Request::Process => return Ok(Response::Process(process.status())),
             other => unreachable!("{other:?} is not part of a report"),

@@ -4,8 +4,10 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::sync::{Mutex, MutexGuard};
 
 use crate::groups::Layout;
+use crate::runtime::time::uptime;
 use crate::thunk::{Registry, RegistryError, Thunk};
 use plimsoll_core::internal::builds::{Build, Rollout};
+use plimsoll_core::internal::figures::{self, Figures};
 
 /// The registry of the replicas and handles of one database in this process.
 pub(crate) struct Code {
@@ -15,7 +17,8 @@ pub(crate) struct Code {
 }
 
 impl Code {
-    pub(crate) fn new(registry: Registry) -> Arc<Self> {
+    pub(crate) fn new(mut registry: Registry) -> Arc<Self> {
+        figures::measure(&mut registry, uptime);
         Arc::new(Self {
             registry: RwLock::new(Arc::new(registry)),
             rollout: Arc::default(),
@@ -32,6 +35,10 @@ impl Code {
         layout.divide(Arc::make_mut(
             &mut self.registry.write().unwrap_or_else(PoisonError::into_inner),
         ));
+    }
+
+    pub(crate) fn figures(&self) -> Vec<Figures> {
+        figures::of(&self.current())
     }
 
     pub(crate) fn rollout(&self) -> MutexGuard<'_, Rollout> {

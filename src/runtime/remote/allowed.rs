@@ -34,7 +34,7 @@ fn needed(request: &Request) -> Role {
         Request::Inspect | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Role::Reader,
         Request::Read { .. } | Request::DryRun { .. } | Request::Changes(_) | Request::Status(_) => Role::Reader,
         Request::Trace(_) | Request::Code | Request::Health | Request::Uptime | Request::LongRuns => Role::Reader,
-        Request::Process | Request::BackedUp(_) | Request::Layout | Request::Groups => Role::Reader,
+        Request::Process | Request::BackedUp(_) | Request::Layout | Request::Groups | Request::Figures => Role::Reader,
         Request::Results(..) => Role::Node,
         Request::Builds | Request::Healing | Request::Testimony | Request::Written(_) => Role::Reader,
         Request::Typed(call) | Request::Ignoring(call, _) | Request::Within(call, _) if call.dry_run.is_some() => {
@@ -80,7 +80,7 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
             | Request::Ignoring(..)
             | Request::Within(..)
             | Request::Uptime => Ok(()),
-            Request::LongRuns => Ok(()),
+            Request::LongRuns | Request::Figures => Ok(()),
             // The answer has only keys that the caller may read.
             Request::Written(_) => Ok(()),
         };

@@ -486,7 +486,13 @@ impl Remote {
             Ok(Response::Lost | Response::Directory(_) | Response::Genesis(..) | Response::Silent(_))
             | Ok(Response::Results(_) | Response::Unfounded(_) | Response::Process(_) | Response::Layout(_))
             | Ok(Response::OtherSignature | Response::Builds(_) | Response::Healing(_))
-            | Ok(Response::Testimony(_) | Response::Written(_) | Response::Uptime(_) | Response::LongRuns(_))
+            | Ok(
+                Response::Testimony(_)
+                | Response::Written(_)
+                | Response::Uptime(_)
+                | Response::LongRuns(_)
+                | Response::Figures(_),
+            )
             | Err(NoResponse::Unknown) => None,
         }
     }

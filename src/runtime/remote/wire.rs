@@ -24,6 +24,7 @@ use crate::transaction::{ThunkId, Transaction};
 use plimsoll_core::internal::arguments::Ignored;
 use plimsoll_core::internal::builds::{Build, Rollout};
 use plimsoll_core::internal::engine::Call;
+use plimsoll_core::internal::figures::Figures;
 use plimsoll_core::internal::healing::HealingStatus;
 use plimsoll_core::internal::pool::LongRun;
 use plimsoll_core::internal::reads::{Poll, Testimony, remove_detail};
@@ -93,6 +94,8 @@ pub(crate) enum Request {
     LongRuns,
     /// A transaction whose first key lies in the partition with this hash.
     Within(Typed, u64),
+    /// Asks for the calls and times of the program's functions.
+    Figures,
 }
 
 /// Those keys, and the active build.
@@ -135,6 +138,7 @@ impl Request {
                 | Self::Testimony
                 | Self::Uptime
                 | Self::LongRuns
+                | Self::Figures
         )
     }
 
@@ -222,6 +226,7 @@ pub(crate) enum Response {
     Written(Option<Written>),
     Uptime(Duration),
     LongRuns(Vec<LongRun>),
+    Figures(Vec<Figures>),
 }
 
 /// A response, and the bytes that the replica holds for it until it is sent.

@@ -616,6 +616,7 @@ impl Session {
             }
             Request::Builds => Response::Builds(served.code.rollout().clone()).into(),
             Request::Uptime => Response::Uptime(Duration::from_micros(served.clocks.now().monotonic.0)).into(),
+            Request::Figures => Response::Figures(served.code.figures()).into(),
             Request::LongRuns => Response::LongRuns(served.replica.pool.long_runs()).into(),
             Request::Process => Response::Process(served.process.status()).into(),
             Request::BackedUp(upto) => {

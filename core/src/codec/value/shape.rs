@@ -33,7 +33,7 @@ pub(super) enum Kind {
 /// The name of a newtype whose bytes are the whole value, with no shape behind them. It serves
 /// values that are not written by a `Serialize` alone, such as the numbers of merge operators.
 /// Within another value it is a newtype like any other.
-pub(super) const BARE: &str = "plimsoll::bare";
+pub(crate) const BARE: &str = "plimsoll::bare";
 
 /// How many bytes the hash of a shape takes behind a value.
 pub(super) const SHAPE_BYTES: usize = 2;

@@ -91,7 +91,7 @@ pub(crate) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, 
         if is_own
             && unevaluated().is_none()
             && !journal.has(at)
-            && let Ok(effects) = task.registry.evaluate_parsed(header, at, view)
+            && let Ok(effects) = task.registry.evaluate_parsed(&Header::tentative(transaction), at, view)
         {
             speculation.end(effects);
         }

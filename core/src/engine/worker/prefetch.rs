@@ -51,7 +51,7 @@ fn prefetch<S: ReplicaState>(root: &Arc<Shared<S>>) {
         else {
             continue;
         };
-        let header = &Header::of(&record.transaction);
+        let header = &Header::tentative(&record.transaction);
         // A record that will not run in its turn may be one that crashes the process.
         let will_run = |state: &S| {
             let executor = state.executor();

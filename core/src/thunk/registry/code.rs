@@ -7,8 +7,16 @@ use super::arguments::Arguments;
 use crate::codec::{self, DecodeError, EncodeError};
 use crate::key::Value;
 use crate::limits::{OUTPUT_BYTES_MAX, RECORD_BYTES_MAX};
+use crate::thunk::schema::probe::{Probed, probed};
 use crate::thunk::{Evaluation, Partitions, Thunk};
 use crate::transaction::{Abort, Footprint};
+
+/// The types that a client of a function meets.
+pub(crate) struct Types {
+    pub(crate) arguments: Probed,
+    pub(crate) output: Probed,
+    pub(crate) refusal: Option<Probed>,
+}
 
 /// The code of a thunk, without its type.
 pub(in crate::thunk) trait Code: Send + Sync {
@@ -18,6 +26,11 @@ pub(in crate::thunk) trait Code: Send + Sync {
 
     /// The type of the thunk, if it has one of its own.
     fn thunk_type(&self) -> Option<TypeId> {
+        None
+    }
+
+    /// `None` if no client can call it.
+    fn types(&self) -> Option<Types> {
         None
     }
 
@@ -60,6 +73,14 @@ impl<T: Thunk> Code for CodeOf<T> {
 
     fn thunk_type(&self) -> Option<TypeId> {
         Some(TypeId::of::<T>())
+    }
+
+    fn types(&self) -> Option<Types> {
+        Some(Types {
+            arguments: probed::<T>(),
+            output: probed::<T::Output>(),
+            refusal: T::__refusal_type(),
+        })
     }
 
     fn partitions(&self, arguments: &Value) -> Option<Partitions> {

@@ -52,6 +52,7 @@ impl Registry {
             Probe::default(),
         );
         let invocation = Invocation {
+            is_tentative: true,
             id,
             thunk,
             arguments,
@@ -62,7 +63,7 @@ impl Registry {
             is_marked: false,
         };
         if cfg!(panic = "unwind") {
-            self.run_code(&**code, &invocation, Access::Noted(Footprint::new()), &probe);
+            self.run_code(code, &invocation, Access::Noted(Footprint::new()), &probe);
         }
         probe.0.into_inner().map(Destination::Touched)
     }

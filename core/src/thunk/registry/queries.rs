@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use super::{CodeOf, RESERVED_PREFIX, Registry, RegistryError, arguments, check_name};
+use super::{CodeOf, Function, RESERVED_PREFIX, Registry, RegistryError, arguments, check_name};
 use crate::limits::QUERY_COST_MAX;
 use crate::thunk::Evaluation;
+use crate::thunk::meter::Meter;
 use crate::thunk::query::{AsThunk, Queried, QueryFn, query_id};
 use crate::thunk::view::View;
 use crate::time::Hlc;
@@ -24,10 +25,9 @@ impl Registry {
         } else if self.any_code(&id).is_ok() {
             return Err(RegistryError::QueryTwice(Q::NAME));
         }
-        self.queries.insert(
-            id,
-            Arc::new(CodeOf::<AsThunk<Q>>::new(Some(arguments::of::<AsThunk<Q>>()))),
-        );
+        let code = Arc::new(CodeOf::<AsThunk<Q>>::new(Some(arguments::of::<AsThunk<Q>>())));
+        let function = Function::new(&id, true, code, self.clock);
+        self.queries.insert(id, function);
         Ok(self)
     }
 
@@ -44,6 +44,11 @@ impl Registry {
     pub(crate) fn run_query(&self, call: &Transaction, snapshot: (Hlc, &dyn View)) -> Option<Queried> {
         let code = self.queries.get(&call.thunk)?;
         let run = |evaluation: &mut Evaluation<'_>| code.evaluate(&call.arguments, evaluation);
-        Some(Queried::run((&call.thunk, self.build), snapshot, QUERY_COST_MAX, run))
+        let _timer = code.meter.as_deref().and_then(Meter::start);
+        let (run, cost) = Queried::run((&call.thunk, self.build), snapshot, QUERY_COST_MAX, run);
+        if let Some(meter) = code.meter.as_ref().filter(|_| !snapshot.1.is_abandoned()) {
+            meter.count(run.result.as_ref().err(), cost);
+        }
+        Some(run)
     }
 }

@@ -1,0 +1,134 @@
+//! A program with many kinds of types, for `clients/tests/test_program.py`. With `FORUM_OPAQUE` set,
+//! it also has a table whose rows are only partly known.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::process::ExitCode;
+
+use plimsoll::prelude::*;
+use plimsoll::table::{Cursor, Number, Page};
+use plimsoll::thunk::RegistryError;
+use plimsoll::time::Hlc;
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Serialize, Deserialize, Row)]
+#[row(table = "posts", key = (room, number))]
+struct Post {
+    room: String,
+    number: u32,
+    #[row(index)]
+    from: String,
+    body: Body,
+    /// A string in an output, but four numbers as it is stored.
+    ip: Ipv4Addr,
+    created: Hlc,
+    votes: BTreeMap<u8, u32>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Body {
+    #[serde(rename = "it's \"gone\"\n\\ */ é")]
+    Deleted,
+    Text(String),
+    Quote {
+        of: Box<Body>,
+        note: Option<String>,
+    },
+    Record(Record),
+}
+
+/// TypeScript has this name too.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Record {
+    #[serde(rename = "media-type")]
+    media_type: String,
+}
+
+#[derive(Debug, Serialize, Deserialize, thiserror::Error)]
+enum NotPosted {
+    #[error("the room is closed")]
+    Closed,
+    #[error("at most {most} bytes")]
+    TooLong { most: u32 },
+    #[error("{0}")]
+    #[serde(skip)]
+    Database(#[from] Abort),
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Setting {
+    Switch(bool),
+    Level(u8),
+}
+
+const COUNTS: Table<String, Number> = Table::new("counts");
+const SETTINGS: Table<String, Setting> = Table::new("settings");
+
+#[thunk(name = "forum.publish")]
+fn publish(tx: &mut Evaluation<'_>, room: &str, from: &str, body: Body) -> Result<Post, NotPosted> {
+    if room == "closed" {
+        return Err(NotPosted::Closed);
+    } else if matches!(&body, Body::Text(text) if text.len() > 10) {
+        return Err(NotPosted::TooLong { most: 10 });
+    }
+    let post = Post {
+        room: room.to_owned(),
+        number: COUNTS.next(tx, room)? as u32,
+        from: from.to_owned(),
+        body,
+        ip: Ipv4Addr::LOCALHOST,
+        created: Hlc::from_unix_millis(1_800_000_000_000),
+        votes: [(5, 1)].into(),
+    };
+    post.save(tx)?;
+    Ok(post)
+}
+
+#[thunk(name = "forum.double")]
+fn double_short(_: &mut Evaluation<'_>, small: u8) -> Result<u16, impl Into<Abort>> {
+    Ok::<_, Abort>(2 * u16::from(small))
+}
+
+#[thunk(name = "forum.double", version = 2)]
+fn double(_: &mut Evaluation<'_>, number: i128) -> Result<i128, Abort> {
+    Ok(2 * number)
+}
+
+/// Touches so many quarters of a MiB. It panics over none, and aborts beyond the cost limit.
+#[thunk(name = "forum.\"fill\"")]
+fn fill(tx: &mut Evaluation<'_>, key: Key, quarters: u32) -> Result<(), Abort> {
+    assert!(quarters > 0);
+    (0..quarters).try_for_each(|_| tx.put(&key, Value::new(vec![0; 256 << 10])))
+}
+
+#[query(name = "forum.history")]
+fn history(
+    db: &mut Evaluation<'_>,
+    room: &str,
+    after: Option<Cursor>,
+    size: u32,
+) -> Result<Page<(String, u32), Post>, Abort> {
+    Post::TABLE.page(
+        db,
+        Scan::forward(Post::TABLE.prefix((room,)), size as usize),
+        after.as_ref(),
+    )
+}
+
+#[query(name = "forum.title")]
+fn title(_: &mut Evaluation<'_>) -> Result<String, Abort> {
+    Ok("Forum".to_owned())
+}
+
+fn main() -> Result<ExitCode, RegistryError> {
+    let mut registry = plimsoll_cli::registry();
+    registry.table(Post::TABLE)?.table(COUNTS)?;
+    registry.register::<Publish>()?.register::<Fill>()?;
+    registry.register::<DoubleShort>()?.register::<Double>()?;
+    registry.query::<History>()?.query::<Title>()?;
+    if std::env::var_os("FORUM_OPAQUE").is_some() {
+        registry.table(SETTINGS)?;
+    }
+    Ok(plimsoll_cli::main_with(registry))
+}

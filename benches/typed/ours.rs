@@ -235,7 +235,7 @@ impl Ours {
                 .await
                 .map(|_| Vec::new())?,
             Call::Insert => db.submit(&add_users([user(id)])).await.map(|_| Vec::new())?,
-            Call::Mix => unreachable!(),
+            Call::Hot | Call::Mix => unreachable!(),
         })
     }
 

@@ -54,13 +54,14 @@ impl Postgres {
             Call::Range => format!("select * from users where city = 'city-' || :city::text order by id limit {PAGE}"),
             Call::Query => format!("select * from users where city = (select city from users where {by_email}) order by id limit {PAGE}"),
             Call::Update => "update users set balance = balance + 1 where id = :id returning balance".into(),
-            Call::Move => "update users set balance = balance + 1, city = 'city-' || :city::text where id = :id returning balance".into(),
+            Call::Move | Call::Hot => "update users set balance = balance + 1, city = 'city-' || :city::text where id = :id returning balance".into(),
             Call::Insert => "insert into users select n, 'user' || n || '@example.org', 'city-' || :city::text, 'Name ' || n, 0, n from nextval('ids') n".into(),
             Call::Scan | Call::Mix => unreachable!(),
         };
+        let rows = if call == Call::Hot { HOT_ROWS } else { *ROWS };
         format!(
             "\\set id random(0, {})\n\\set city random(0, {})\n{statement}\n",
-            *ROWS - 1,
+            rows - 1,
             CITIES - 1
         )
     }
@@ -137,7 +138,7 @@ impl Peer for Postgres {
             number_after(&totals, "sum ")? as u64,
         );
         match call {
-            Call::Update | Call::Move => self.0.paid += calls,
+            Call::Update | Call::Move | Call::Hot => self.0.paid += calls,
             Call::Insert => self.0.inserted += calls,
             // pgbench's counts for each script are not exact.
             Call::Mix => self.0.paid = found.1.clamp(self.0.paid + calls / 10, self.0.paid + calls / 3),

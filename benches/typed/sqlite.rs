@@ -180,7 +180,7 @@ impl Peer for Sqlite {
                 Call::Scan => scan.users(&[id], &[]),
                 Call::Update => update.users(&[id], &[]),
                 Call::Insert => insert.insert(user(id)),
-                Call::Move | Call::Mix => unreachable!(),
+                Call::Move | Call::Hot | Call::Mix => unreachable!(),
             };
             self.1.count(call, id, &rows?)?;
         }

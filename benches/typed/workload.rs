@@ -24,6 +24,7 @@ pub(crate) static ROWS: LazyLock<u64> = LazyLock::new(|| setting("ROWS", 100_000
 pub(crate) const BATCH: u64 = 1_000;
 pub(crate) const CITIES: u64 = 1_000;
 pub(crate) const SCANNED: u64 = 1_000;
+pub(crate) const HOT_ROWS: u64 = 10;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Call {
@@ -44,6 +45,8 @@ pub(crate) enum Call {
     Mix,
     /// Changes an indexed field too.
     Move,
+    /// Like `Move`, but all clients share [`HOT_ROWS`] rows.
+    Hot,
     Insert,
 }
 
@@ -59,6 +62,7 @@ pub(crate) const CLUSTER: &[(&str, Call, usize)] = &[
     ("mix_1", Call::Mix, 1),
     ("mix_64", Call::Mix, 64),
     ("move_64", Call::Move, 64),
+    ("hot_64", Call::Hot, 64),
     ("insert_64", Call::Insert, 64),
 ];
 
@@ -119,6 +123,7 @@ impl Random {
                 self.below(*ROWS),
             ),
             Call::Scan => (call, self.below(*ROWS - SCANNED)),
+            Call::Hot => (Call::Move, self.below(HOT_ROWS)),
             Call::Insert => (call, *ROWS + INSERTED.fetch_add(1, Relaxed)),
             _ => (call, self.below(*ROWS)),
         }

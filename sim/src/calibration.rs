@@ -16,7 +16,7 @@ pub const BUNDLED: &str = "two-cores";
 const TIME_US_MAX: f64 = 1e7;
 
 /// A group that has messages in a frame costs as much as so many calls, since it works through the
-/// streams of all fronts. This matches the protocol threads of `benches/groups.py`.
+/// streams of all fronts. This matches the protocol threads of real clusters of 6 and 12 nodes.
 const ITEMS_PER_GROUP: u64 = 6;
 
 /// The costs of one kind of machine.

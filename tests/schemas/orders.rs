@@ -1,5 +1,4 @@
-//! The command line with a table and queries, for the tests of the Python and JavaScript clients
-//! and for `benches/live_load.py`.
+//! The command line with a table and queries, for the tests of the Python and JavaScript clients.
 
 use std::process::ExitCode;
 

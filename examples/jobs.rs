@@ -1,195 +1,77 @@
-//! A job queue with leases: `cargo run --example jobs`.
+//! Background work as actions: `cargo run --example jobs`.
 //!
-//! A worker takes a job by leasing it, and completes it before the lease ends. If the worker
-//! stalls or gives up, a scheduled transaction puts the job back for another one. All workers want the head of the same
-//! queue, and no transaction retries: each reads the queue as it is in its turn.
-//!
-//! Work may therefore be started twice, but each job is completed exactly once.
+//! Each upload enqueues the making of a thumbnail. The queue survives a restart, several workers
+//! share it, and attempts that fail or stall are repeated. Each result is committed exactly once.
 
 use std::error::Error;
 use std::path::Path;
 use std::time::Duration;
 
+use plimsoll::action::{Action, ActionError, Failed, Run, action};
 use plimsoll::prelude::*;
-use plimsoll::schedule::JobId;
-use plimsoll::table::Number;
-use serde::{Deserialize, Serialize};
-use tokio::task::JoinSet;
 
-const JOB_COUNT: usize = 40;
-const WORKERS: u32 = 4;
-/// A worker's first lease on a job lasts this long, and each further lease twice as long as the one
-/// before, so that a slow job finishes in the end.
-const FIRST_LEASE: Duration = Duration::from_millis(500);
-/// A job that a worker has given up returns to the queue after this time.
-const RETRY_AFTER: Duration = Duration::from_millis(100);
+const PHOTOS: u32 = 40;
 
-/// A job that is not completed.
-#[derive(Debug, Serialize, Deserialize, Row)]
-#[row(table = "jobs", key = number)]
-struct Job {
-    number: i64,
-    task: String,
-    /// How often it was leased. Only the latest lease can complete it.
-    leases: u32,
-    /// The scheduled transaction that puts it back. Jobs without one are the queue.
-    #[row(index)]
-    timer: Option<JobId>,
+/// The thumbnail of each photo, once it is made.
+const THUMBNAILS: Table<u32, Option<String>> = Table::new("photos.thumbnails");
+
+#[thunk(name = "photos.upload")]
+fn upload(tx: &mut Evaluation<'_>, photo: u32) -> Result<(), Abort> {
+    THUMBNAILS.put(tx, photo, &None)?;
+    resize(photo).enqueue(tx).map(drop)
 }
 
-const LAST_NUMBER: Table<(), Number> = Table::new("jobs.last-number");
-/// The workers that completed each job. A second entry would be a bug.
-const COMPLETED_BY: Table<i64, Vec<u32>> = Table::new("jobs.completed-by");
-
-/// What a worker gets when it asks for a job.
-#[derive(Debug, Serialize, Deserialize)]
-enum Next {
-    Leased(Job),
-    AllLeased,
-    Empty,
-}
-
-/// Why a worker cannot complete a job.
-#[derive(Debug, Serialize, Deserialize, thiserror::Error)]
-#[error("the lease on job {number} is lost")]
-struct LeaseLost {
-    number: i64,
-}
-
-/// Adds a job, and returns its number.
-#[thunk(name = "jobs.push", version = 1)]
-fn push(tx: &mut Evaluation<'_>, task: &str) -> Result<i64, Abort> {
-    let number = LAST_NUMBER.next(tx, ())?;
-    let job = Job {
-        number,
-        task: task.to_owned(),
-        leases: 0,
-        timer: None,
-    };
-    job.save(tx)?;
-    Ok(number)
-}
-
-/// Leases the first job of the queue. The time is the transaction's, so workers need no clocks.
-#[thunk(name = "jobs.take", version = 1)]
-fn take(tx: &mut Evaluation<'_>) -> Result<Next, Abort> {
-    // `None` sorts first in the index.
-    match Job::TABLE
-        .scan_by(tx, &Job::BY_TIMER.all(), 1, Direction::Forward)?
-        .pop()
-    {
-        None => Ok(Next::Empty),
-        Some((_, job)) if job.timer.is_some() => Ok(Next::AllLeased),
-        Some((number, mut job)) => {
-            let ends = tx.now().hlc.plus(FIRST_LEASE * (1 << job.leases.min(10)));
-            job.timer = Some(tx.schedule(ends, &put_back(number))?);
-            job.leases += 1;
-            job.save(tx)?;
-            Ok(Next::Leased(job))
-        }
+/// The work itself. The worker's state is its number.
+#[action(name = "photos.resize", timeout = "1s", backoff = "100ms", then = resized)]
+async fn resize(run: Run<'_, u32>, photo: u32) -> Result<String, ActionError> {
+    println!("worker {}: photo {photo}, attempt {}", run.state(), run.attempt());
+    match (photo % 10, run.attempt()) {
+        (0, 1) => return Err(ActionError::Retry("the image service is busy".into())),
+        (5, 1) => std::future::pending().await,
+        _ => tokio::time::sleep(Duration::from_millis(10)).await,
     }
+    // A repeated attempt overwrites the same file.
+    Ok(format!("{}.jpg", run.key()))
 }
 
-/// Returns a job to the queue. The database runs it when the job's timer is due.
-#[thunk(name = "jobs.put-back", version = 1)]
-fn put_back(tx: &mut Evaluation<'_>, number: i64) -> Result<(), Abort> {
-    match Job::load(tx, number)? {
-        Some(job) => Job { timer: None, ..job }.save(tx),
-        None => Ok(()),
-    }
+#[thunk(name = "photos.resized")]
+fn resized(tx: &mut Evaluation<'_>, call: Resize, result: Result<String, Failed>) -> Result<(), Abort> {
+    THUMBNAILS.put(
+        tx,
+        call.photo,
+        &Some(result.unwrap_or_else(|_| "placeholder.jpg".into())),
+    )
 }
 
-/// Ends a lease: the job is completed, or tried again later. Fails if it has been leased again since.
-#[thunk(name = "jobs.finish", version = 1)]
-fn finish(tx: &mut Evaluation<'_>, number: i64, lease: u32, worker: u32, is_done: bool) -> Result<(), Abort> {
-    let job = Job::load(tx, number)?.filter(|job| job.leases == lease);
-    let job = job.ok_or_else(|| Abort::because(&LeaseLost { number }))?;
-    if let Some(timer) = job.timer {
-        tx.cancel(timer)?;
-    }
-    if !is_done {
-        let timer = Some(tx.schedule(tx.now().hlc.plus(RETRY_AFTER), &put_back(number))?);
-        return Job { timer, ..job }.save(tx);
-    }
-    job.remove(tx)?;
-    let mut workers = COMPLETED_BY.get(tx, number)?.unwrap_or_default();
-    workers.push(worker);
-    COMPLETED_BY.put(tx, number, &workers)
-}
-
-/// Works until the queue is empty.
-async fn work(queue: Plimsoll, worker: u32) -> Result<(), SubmitError> {
-    loop {
-        let next = queue.submit(&take()).await?.output;
-        match next {
-            Next::Leased(Job {
-                number, task, leases, ..
-            }) => {
-                // The work itself. That of every tenth job fails at first.
-                tokio::time::sleep(Duration::from_millis(10)).await;
-                let is_done = number % 10 != 0 || leases > 1;
-                match queue.submit(&finish(number, leases, worker, is_done)).await {
-                    Ok(_) if is_done => println!("worker {worker}: {task} (lease {leases})"),
-                    Ok(_) => println!("worker {worker}: {task} failed, and will be tried again"),
-                    Err(error) if error.reason::<LeaseLost>().is_some() => println!("worker {worker}: {error}"),
-                    Err(error) => return Err(error),
-                }
-            }
-            Next::AllLeased => tokio::time::sleep(Duration::from_millis(50)).await,
-            Next::Empty => return Ok(()),
-        }
-    }
+#[query(name = "photos.unfinished")]
+fn unfinished(db: &mut Evaluation<'_>) -> Result<usize, Abort> {
+    let all = THUMBNAILS.scan(db, &THUMBNAILS.all(), usize::MAX, Direction::Forward)?;
+    Ok(all.iter().filter(|(_, thumbnail)| thumbnail.is_none()).count())
 }
 
 async fn open(directory: &Path) -> Result<Plimsoll, Box<dyn Error>> {
-    let builder = Plimsoll::builder().replicas(3).folder(directory);
-    let builder = builder.deadline(Duration::from_secs(60));
-    Ok(builder
-        .thunks::<(Push, Take, PutBack, Finish)>()
-        .table(Job::TABLE)
-        .open()
-        .await?)
+    let builder = Plimsoll::builder().folder(directory).deadline(Duration::from_secs(60));
+    let builder = builder.thunk::<Upload>().action::<Resize>().query::<Unfinished>();
+    Ok(builder.open().await?)
 }
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let directory = tempfile::tempdir()?;
-    let queue = open(directory.path()).await?;
-    let mut pushed = Vec::new();
-    for photo in 1..=JOB_COUNT {
-        let task = format!("resize photo {photo}");
-        pushed.push(queue.submit(&push(task)).await?.output);
+    let database = open(directory.path()).await?;
+    for photo in 1..=PHOTOS {
+        database.submit(&upload(photo)).await?;
     }
+    database.shutdown().await;
 
-    // Worker 0 takes a job and stalls. Its lease survives a restart, like the jobs.
-    let Next::Leased(Job { number, leases, .. }) = queue.submit(&take()).await?.output else {
-        return Err("no job is due".into());
-    };
-    println!("worker 0 abandons job {number}, and the database restarts");
-    queue.shutdown().await;
-    let queue = open(directory.path()).await?;
-
-    let mut workers = JoinSet::new();
-    for worker in 1..=WORKERS {
-        workers.spawn(work(queue.clone(), worker));
+    let database = open(directory.path()).await?;
+    let workers = [1, 2, 3].map(|number| tokio::spawn(database.worker(number).action::<Resize>().at_once(4).run()));
+    let mut left = database.live(&unfinished()).await?;
+    while left.next().await?.output > 0 {}
+    println!("each of {PHOTOS} photos has its thumbnail");
+    database.shutdown().await;
+    for worker in workers {
+        worker.await??;
     }
-    while let Some(ended) = workers.join_next().await {
-        ended??;
-    }
-
-    // Worker 0 wakes up too late.
-    let late = queue.submit(&finish(number, leases, 0, true)).await;
-    let Some(lost) = late.err().and_then(|error| error.reason::<LeaseLost>()) else {
-        return Err("worker 0 was not told that its lease is lost".into());
-    };
-    println!("worker 0: {lost}");
-
-    let all = Scan::forward(COMPLETED_BY.all(), usize::MAX);
-    let completed = queue.rows(ReadMode::Strict, COMPLETED_BY, all).await?;
-    let numbers: Vec<i64> = completed.iter().map(|(number, _)| *number).collect();
-    assert_eq!(numbers, pushed, "every job is completed");
-    assert!(completed.iter().all(|(_, by)| by.len() == 1), "{completed:?}");
-    println!("each of {JOB_COUNT} jobs was completed exactly once");
-    queue.shutdown().await;
     Ok(())
 }

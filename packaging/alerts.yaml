@@ -71,4 +71,4 @@ groups:
       - alert: PlimsollJobsStuck
         expr: plimsoll_jobs_failed > 0 or plimsoll_jobs_late_seconds > 60
         for: 10m
-        annotations: { summary: "Scheduled transactions have failed or are late: `plimsoll jobs` lists them" }
+        annotations: { summary: "Scheduled transactions or actions have failed or are late: `plimsoll jobs` lists them" }

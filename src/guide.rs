@@ -4,6 +4,7 @@
 //! - [`tables`]: typed rows, indexes, expiry, and changing a type
 //! - [`reads`]: read modes, query functions, live queries and cursors
 //! - [`scheduling`]: transactions that run later, or again and again
+//! - [`actions`]: payments, mails and other effects that follow a commit
 //! - [`errors`]: what each error means, and what to do about it
 //! - [`groups`]: sharding, its guarantees and its costs
 //!
@@ -22,6 +23,7 @@ macro_rules! page {
         #[doc = "[failed-build]: crate::guide::tables#when-a-build-fails"]
         #[doc = "[tables]: crate::guide::tables"]
         #[doc = "[scheduling]: crate::guide::scheduling"]
+        #[doc = "[actions]: crate::guide::actions"]
         #[doc = "[errors]: crate::guide::errors"]
         #[doc = "[groups]: crate::guide::groups"]
         #[doc = "[reads]: crate::guide::reads"]
@@ -53,6 +55,7 @@ page! {
     tables "../docs/guide/tables.md"
     reads "../docs/guide/reads.md"
     scheduling "../docs/guide/scheduling.md"
+    actions "../docs/guide/actions.md"
     errors "../docs/guide/errors.md"
     groups "../docs/guide/groups.md"
 }

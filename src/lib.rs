@@ -114,6 +114,7 @@
 //!   [`thunk::Operations`].
 //! - **Jobs**, which are transactions that run later or repeatedly: [`schedule`], and
 //!   [`guide::scheduling`].
+//! - **Actions**, which call other services after a commit: [`action`], and [`guide::actions`].
 //! - **Errors** say whether anything took effect: [`runtime::SubmitError`],
 //!   [`runtime::ReadError`], and [`guide::errors`]. [`limits`] lists every bound.
 //! - **Sharding**: [`guide::groups`].
@@ -134,10 +135,10 @@ pub mod runtime;
 #[doc(hidden)]
 pub mod text;
 
+#[doc(inline)]
+pub use plimsoll_core::{action, groups, id, key, limits, query, role, schedule, table, thunk, time, transaction};
 #[doc(hidden)]
 pub use plimsoll_core::{client, codec, driver, executor, handoff, lattice, protocol, quorum, replica, store};
-#[doc(inline)]
-pub use plimsoll_core::{groups, id, key, limits, query, role, schedule, table, thunk, time, transaction};
 
 #[doc(inline)]
 pub use plimsoll_core::{

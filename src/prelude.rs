@@ -74,8 +74,9 @@ pub use crate::transaction::{Abort, Footprint};
 /// function can use a key that has a name, as `account` in `writes(account = ACCOUNTS.key(owner))`.
 ///
 /// An argument that the function takes by reference is stored as the owned type (`&str` as a
-/// `String`, `&[T]` as a `Vec<T>`). An argument taken by value is cloned for each evaluation. The
-/// program needs `serde` as a dependency only if its own types are among the arguments or the rows.
+/// `String`, `&[T]` as a `Vec<T>`), also inside an `Option`. An argument taken by value is cloned
+/// for each evaluation. The program needs `serde` as a dependency only if its own types are among
+/// the arguments or the rows.
 #[cfg(feature = "macros")]
 pub use plimsoll_macros::thunk;
 

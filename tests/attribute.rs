@@ -151,3 +151,28 @@ async fn what_is_tried_first_works() {
     assert!(database.get(POSTS.key(("ann", 1))).await.unwrap().is_some());
     database.shutdown().await;
 }
+
+#[thunk]
+fn describe(
+    _: &mut Evaluation<'_>,
+    text: Option<&str>,
+    list: Option<&[u8]>,
+    way: Option<&Way>,
+) -> Result<String, Abort> {
+    Ok(format!("{text:?} {list:?} {way:?}"))
+}
+
+#[tokio::test]
+async fn an_optional_reference_is_stored_as_the_owned_type() {
+    let database = Plimsoll::builder().thunk::<Describe>().open().await.unwrap();
+    for (call, expected) in [
+        (
+            describe(Some("a"), Some(&[1]), Some(&Way::In)),
+            "Some(\"a\") Some([1]) Some(In)",
+        ),
+        (describe(None, None, None), "None None None"),
+    ] {
+        assert_eq!(database.submit(&call).await.unwrap().output, expected);
+    }
+    database.shutdown().await;
+}

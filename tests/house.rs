@@ -24,6 +24,7 @@ const FLOORS: &[&[&str]] = &[
         "thunk",
         "table",
         "schedule",
+        "action",
         "groups",
         "handoff",
     ],

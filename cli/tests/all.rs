@@ -5,6 +5,7 @@
 mod shape;
 mod support;
 
+mod actions;
 mod arguments;
 mod backup;
 mod bench;

@@ -19,6 +19,7 @@ use crate::time::Hlc;
 use crate::time::Timestamp;
 use crate::transaction::{ThunkId, Transaction};
 
+pub mod actions;
 pub mod arguments;
 pub mod builds;
 pub mod client;

@@ -20,6 +20,7 @@ pub mod codec;
 pub mod lattice;
 pub mod quorum;
 // -- floor 2: transactions
+pub mod action;
 pub mod groups;
 pub mod handoff;
 mod record;

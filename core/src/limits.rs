@@ -401,6 +401,22 @@ pub(crate) const DELETION_BATCH_ROWS_MAX: usize = 256;
 /// The cost at which a batch of `delete_later` takes no further row.
 pub(crate) const DELETION_BATCH_COST: u64 = 1 << 20;
 
+/// Bytes of an action's name. Beyond that, the action does not compile.
+pub const ACTION_NAME_BYTES_MAX: usize = 48;
+
+/// Bytes of an action's encoded arguments, and of its output, so that both fit into one job. Beyond
+/// that, enqueuing it fails, or it ends with an unknown outcome.
+pub const ACTION_VALUE_BYTES_MAX: usize = JOB_ARGUMENTS_BYTES_MAX / 4;
+
+/// Bytes of an attempt's error. The rest is cut off.
+pub const ACTION_ERROR_BYTES_MAX: usize = 1 << 10;
+
+/// Attempts that one worker makes at a time. With more, it does not start.
+pub const ACTIONS_AT_ONCE_MAX: usize = 10_000;
+
+/// Actions that a worker leases in one transaction. Further ones wait for the next.
+pub const ACTIONS_IN_LEASE_MAX: usize = 128;
+
 /// Scheduled transactions that a node submits at a time. Further ones wait until those have ended.
 pub const JOBS_IN_ROUND_MAX: usize = 512;
 

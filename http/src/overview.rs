@@ -166,15 +166,11 @@ fn table(name: &str, state: &TableState, has_failed: bool) -> Json {
 }
 
 async fn schedule(snapshot: &Snapshot) -> Result<Json, ReadError> {
-    let (summary, failed) = crate::jobs::read(snapshot, FAILURES_MAX).await?;
-    let waiting = summary
-        .waiting
-        .iter()
-        .map(|(thunk, jobs)| (thunk.to_string(), json!(jobs)));
+    let backlog = crate::jobs::read(snapshot, FAILURES_MAX).await?;
     Ok(json!({
-        "waiting": waiting.collect::<Json>(),
-        "next_due_ms": summary.next_due.map(|due| due.unix_millis()),
-        "more_failed": failed.values().sum::<usize>() == FAILURES_MAX,
-        "failed": failed,
+        "waiting": backlog.waiting,
+        "next_due_ms": backlog.next_due.map(|due| due.unix_millis()),
+        "more_failed": backlog.failed.values().sum::<usize>() == FAILURES_MAX,
+        "failed": backlog.failed,
     }))
 }

@@ -3,7 +3,7 @@
 use proc_macro2::TokenStream;
 use quote::{quote, quote_spanned};
 use syn::spanned::Spanned;
-use syn::{Attribute, Error, FnArg, Ident, Pat, PatType, Type};
+use syn::{Attribute, Error, FnArg, GenericArgument, Ident, Pat, PatType, PathArguments, Type};
 
 /// One argument of the function.
 pub(crate) struct Argument {
@@ -54,6 +54,9 @@ impl Argument {
         let name = &self.name;
         match &self.taken {
             Type::Reference(_) => quote!(&self.#name),
+            taken if optional_reference(taken).is_some() => {
+                quote!(::core::option::Option::map(self.#name.as_ref(), ::core::borrow::Borrow::borrow))
+            }
             _ => quote!(::core::clone::Clone::clone(&self.#name)),
         }
     }
@@ -70,6 +73,14 @@ impl Argument {
         const CONVERTED: [&str; 4] = ["String", "Vec", "Key", "Value"];
         let (name, kept) = (&self.name, &self.kept);
         match kept {
+            // `impl Into` would leave the type of a plain `None` open.
+            _ if optional_reference(&self.taken).is_some() => {
+                let taken = &self.taken;
+                (
+                    quote!(#name: #taken),
+                    quote!(#name: #name.map(::std::borrow::ToOwned::to_owned)),
+                )
+            }
             Type::Path(path)
                 if path
                     .path
@@ -87,8 +98,24 @@ impl Argument {
     }
 }
 
+/// The `&T` of an `Option<&T>`.
+fn optional_reference(taken: &Type) -> Option<&Type> {
+    if let Type::Path(path) = taken
+        && let Some(option) = path.path.segments.last().filter(|last| last.ident == "Option")
+        && let PathArguments::AngleBracketed(within) = &option.arguments
+        && let GenericArgument::Type(inside @ Type::Reference(_)) = within.args.first()?
+    {
+        return Some(inside);
+    }
+    None
+}
+
 /// The type of the field for an argument of this type.
 fn kept(taken: &Type) -> syn::Result<Type> {
+    if let Some(inside) = optional_reference(taken) {
+        let inside = kept(inside)?;
+        return syn::parse2(quote!(::core::option::Option<#inside>));
+    }
     let Type::Reference(reference) = taken else {
         return Ok(taken.clone());
     };

@@ -1,5 +1,6 @@
 //! The macros of Plimsoll. Their documentation is in `plimsoll::prelude`.
 
+mod action;
 mod arguments;
 mod hash;
 mod indexes;
@@ -23,6 +24,13 @@ pub fn thunk(attribute: TokenStream, item: TokenStream) -> TokenStream {
 #[proc_macro_attribute]
 pub fn query(attribute: TokenStream, item: TokenStream) -> TokenStream {
     let expanded = thunk::expand_query(attribute.into(), item.into());
+    expanded.unwrap_or_else(|error| error.into_compile_error()).into()
+}
+
+/// Makes an action of an async function.
+#[proc_macro_attribute]
+pub fn action(attribute: TokenStream, item: TokenStream) -> TokenStream {
+    let expanded = action::expand(attribute.into(), item.into());
     expanded.unwrap_or_else(|error| error.into_compile_error()).into()
 }
 

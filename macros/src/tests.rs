@@ -2,7 +2,7 @@
 
 use proc_macro2::TokenStream;
 
-use crate::{key, row, thunk};
+use crate::{action, key, row, thunk};
 
 /// `told` is what the expansion says, and `place` the text to which it points.
 fn check(input: &str, expanded: syn::Result<TokenStream>, place: &str, told: &str) {
@@ -16,6 +16,29 @@ fn check(input: &str, expanded: syn::Result<TokenStream>, place: &str, told: &st
 
 fn tokens(text: &str) -> TokenStream {
     text.parse().expect("these are tokens")
+}
+
+#[test]
+fn what_is_no_action() {
+    const SOUND: &str = "async fn f(run: Run<'_, ()>) -> Result<(), ActionError> {}";
+    for (attribute, function, place, told) in [
+        ("retries = 3", SOUND, "retries", "unknown action option `retries`"),
+        ("attempts = 0", SOUND, "0", "at least one attempt"),
+        ("then = a, then = b", SOUND, "then", "given twice"),
+        ("timeout = \"30\"", SOUND, "\"30\"", "one of the units"),
+        ("backoff = \"0s\"", SOUND, "\"0s\"", "above 0"),
+        ("name = \"a b\"", SOUND, "\"a b\"", "visible ASCII"),
+        ("", &SOUND[6..], "fn", "`async fn`"),
+        ("", "async fn f(a: u8) {}", "(a: u8)", "the first argument"),
+        ("", "async fn f(run: Run<'_, ()>) -> u8 {}", "u8", "ActionError"),
+    ] {
+        check(
+            attribute,
+            action::expand(tokens(attribute), tokens(function)),
+            place,
+            told,
+        );
+    }
 }
 
 #[test]

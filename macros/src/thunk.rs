@@ -168,7 +168,7 @@ fn check(signature: &Signature) -> syn::Result<()> {
 }
 
 /// The type within the `Result` that a function returns.
-fn output_of(signature: &Signature) -> syn::Result<&Type> {
+pub(crate) fn output_of(signature: &Signature) -> syn::Result<&Type> {
     let wrong = |span: Span| {
         Error::new(
             span,

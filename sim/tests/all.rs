@@ -1,6 +1,7 @@
 //! The tests of the simulator in one program, which is built in a fraction of the time that a
 //! program for each file takes. `cargo test -p plimsoll-sim --test all kit` runs those of `kit.rs`.
 
+mod actions;
 mod boards;
 mod calibrated;
 mod churn;

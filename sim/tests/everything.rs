@@ -1,6 +1,7 @@
 //! One swarm that draws all features together. Tenants with typed tables, indexes, expiry, jobs and
 //! staged transactions run in the worlds and under the faults of the bundled swarms, which change
-//! the members too. Each seed adds groups, live queries, deploys and damage, or leaves them out.
+//! the members too. Each seed adds groups, live queries, actions, deploys and damage, or leaves
+//! them out.
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
 use std::collections::BTreeMap;
@@ -12,6 +13,7 @@ use plimsoll_sim::{Kit, bundled, swarm};
 use plimsoll_workload::WorkloadKind;
 use plimsoll_workload::random::Seed;
 
+use crate::actions::with_payments;
 use crate::boards::{check_boards, with_boards};
 use crate::partitions::{PRICES, build, check_books};
 use crate::{chosen_seeds, some_of};
@@ -22,6 +24,7 @@ struct Draw {
     seed: u64,
     has_groups: bool,
     deploys: bool,
+    has_actions: bool,
     features: KitFeatures,
 }
 
@@ -42,6 +45,7 @@ impl Draw {
             seed,
             has_groups,
             deploys,
+            has_actions: Seed(seed).stream("actions").chance(0.5),
             features,
         }
     }
@@ -83,9 +87,16 @@ impl Draw {
 
     fn kit(self) -> Kit {
         let watched = |kit: Kit| kit.weighted(2, |random| set_watched(random.below(12), random.below(8)));
-        let mut kit = watched(with_boards(build::<false>()));
+        let extended = |kit| {
+            if self.has_actions {
+                with_payments(watched(kit))
+            } else {
+                watched(kit)
+            }
+        };
+        let mut kit = extended(with_boards(build::<false>()));
         if self.deploys {
-            kit = kit.deploying(watched(with_boards(build::<true>())));
+            kit = kit.deploying(extended(with_boards(build::<true>())));
         }
         let drawn = self.scenario();
         with_features(kit, self.features)

@@ -34,6 +34,7 @@ mod setup;
 mod threads;
 mod time;
 
+pub use handle::actions::{ActionWorker, WorkerError};
 pub use handle::catalog::{IndexCheck, TableError};
 pub use handle::database::{Committed, Plimsoll, Rows};
 pub use handle::dry_run::DryRun;

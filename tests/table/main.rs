@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 #![allow(clippy::disallowed_methods, reason = "these tests wait for real time")]
 
+mod actions;
 mod carrying;
 mod catalog;
 mod cluster;

@@ -241,3 +241,35 @@ super::also_with_groups!(
     a_job_waits_for_its_thunk_and_for_the_end_of_a_restore,
     a_job_that_a_raw_write_has_removed_holds_up_no_other,
 );
+
+/// Schedules an hourly job from each of these minutes after now, and returns when it is due then.
+#[thunk]
+fn hourly(tx: &mut Evaluation<'_>, firsts: &[i64]) -> Result<u64, Abort> {
+    let (now, minute) = (tx.now().hlc, HOUR / 60);
+    for first in firsts {
+        let first = now.minus(1_000 * minute).plus((1_000 + first) as u32 * minute);
+        tx.schedule_every_from("hourly", first, HOUR, &Hourly { firsts: Vec::new() })?;
+    }
+    let due = JOBS.get(tx, JobId::named("hourly"))?.map_or(now, |job| job.due);
+    tx.cancel(JobId::named("hourly"))?;
+    Ok((due.unix_millis() - now.unix_millis()) / 60_000)
+}
+
+#[tokio::test]
+async fn a_recurring_job_follows_its_first_time_and_keeps_a_run_that_is_due() {
+    let database = super::builder().thunk::<Hourly>().open().await.unwrap();
+    for (firsts, due) in [
+        (&[200][..], 200),
+        (&[-130], 50),
+        (&[200, 20], 20),
+        (&[0, -120], 0),
+        (&[0, -10], 50),
+    ] {
+        assert_eq!(
+            database.submit(&hourly(firsts)).await.unwrap().output,
+            due,
+            "{firsts:?}"
+        );
+    }
+    database.shutdown().await;
+}

@@ -86,7 +86,7 @@ def test_customers_see_holds_sales_expiry_and_a_restart(shell, visit):
         bob.get_by_label("Name").fill("bob")
         ann.get_by_label("Voucher").fill("HALF")
         click(ann, 12, "free", "again to buy")
-        click(ann, 12, "held", "sold for €10.00")
+        click(ann, 12, "held", "charging €10.00")
         click(bob, 12, "sold", "seat 12 is not available")
         click(bob, 21, "free", "again to buy")
         click(ann, 21, "held", "ann does not hold seat 21")
@@ -103,6 +103,17 @@ def test_customers_see_holds_sales_expiry_and_a_restart(shell, visit):
         ann.get_by_label("Name").fill("<b>ann</b>")
         click(ann, 1, "free", "again to buy")
         expect(seat(bob, 1)).to_have_text("1 held <b>ann</b>")
+
+
+def test_a_lost_answer_charges_once_and_a_declined_card_frees_the_seat(shell, visit, tmp_path):
+    with shell("exec ./tickets --listen 127.0.0.1:0 2>charges") as shop:
+        url = url_of(shop)
+        for name, state in ("mallory", "free"), ("ann", "sold"):
+            page = visit(url, name)
+            click(page, 5, "free", "again to buy")
+            click(page, 5, "held", "charging")
+            expect(seat(page, 5)).to_have_class(state)
+    assert re.findall(r'"(\w+)" is charged', (tmp_path / "charges").read_text()) == ["ann"]
 
 
 def test_the_cluster_loses_a_node_and_is_deployed_and_rolled_back(shell, visit, tmp_path):

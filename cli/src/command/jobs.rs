@@ -1,13 +1,15 @@
-//! `jobs`: lists, retries and cancels scheduled transactions.
+//! `jobs`: lists, retries and cancels scheduled transactions and actions.
 
 use clap::{Args, ValueEnum};
 use plimsoll::Plimsoll;
+use plimsoll::action::{ACTIONS, ActionId, Pending};
 use plimsoll::codec::{Datum, decode_value};
 use plimsoll::protocol::{ReadMode, Scan};
-use plimsoll::runtime::ReadError;
+use plimsoll::runtime::{ReadError, Snapshot};
 use plimsoll::schedule::{self, FAILURES, JOBS, Job, JobId};
 use plimsoll::table::TableKey;
-use plimsoll_core::internal::Administer;
+use plimsoll::time::Hlc;
+use plimsoll_core::internal::{Administer, actions};
 use serde_json::{Value as Json, json};
 
 use super::{Answer, Failure};
@@ -21,7 +23,7 @@ Exit status:
   2  invalid arguments; nothing was sent
   3  one of the jobs does not exist, or is to be retried and has not failed";
 
-/// List, retry or cancel scheduled transactions.
+/// List, retry or cancel scheduled transactions and actions.
 #[derive(Args)]
 #[command(after_help = EXIT_STATUS)]
 pub(crate) struct JobsArguments {
@@ -31,7 +33,7 @@ pub(crate) struct JobsArguments {
     /// The jobs to retry or cancel, by the ids in the list.
     #[arg(value_name = "ID", value_parser = job_id, required_if_eq_any = [("action", "retry"), ("action", "cancel")])]
     ids: Vec<JobId>,
-    /// List only the jobs that have failed.
+    /// List only the jobs that have failed, and actions that have failed for good or five times.
     #[arg(long, conflicts_with = "ids")]
     failed: bool,
     /// Maximum number of jobs to list. Those that have failed come first.
@@ -47,7 +49,7 @@ enum Action {
     List,
     /// Run jobs that have failed now.
     Retry,
-    /// Remove jobs and their failures.
+    /// Remove jobs and their failures. An action is removed even if it has begun, without its `then`.
     Cancel,
 }
 
@@ -109,45 +111,135 @@ impl JobsArguments {
                 all.push((id, job, None));
             }
         }
-        all.sort_by_key(|(_, job, failure)| (failure.is_none(), job.due));
+        let mut all = Vec::from_iter(all.into_iter().map(Listed::job));
+        all.extend(self.actions(&snapshot, wanted).await?);
+        all.sort_by_key(|listed| (!listed.has_failed, listed.due));
         let has_more = all.len() > self.limit;
-        let (mut text, jobs): (String, Vec<_>) = all.into_iter().take(self.limit).map(shown).unzip();
+        all.truncate(self.limit);
+        let mut text = String::from_iter(all.iter().map(|listed| listed.line.as_str()));
         text.extend(has_more.then_some("there are more; raise --limit\n"));
-        Ok(Answer::new(text, json!({ "jobs": jobs, "more": has_more })))
+        // Readers of `jobs` rely on fields that actions lack.
+        let mut json = json!({ "jobs": [], "more": has_more });
+        for listed in all {
+            match &mut json[listed.list] {
+                Json::Array(list) => list.push(listed.json),
+                absent => *absent = json!([listed.json]),
+            }
+        }
+        Ok(Answer::new(text, json))
+    }
+
+    async fn actions(&self, snapshot: &Snapshot, wanted: usize) -> Result<Vec<Listed>, ReadError> {
+        let (mut failing, mut all) = (
+            snapshot.scan(Scan::forward(actions::failing_range(), wanted)),
+            Vec::new(),
+        );
+        while let Some((key, _)) = failing.next().await? {
+            if let Some((_, id)) = actions::failing_entry(&key) {
+                all.extend(
+                    snapshot
+                        .row(ACTIONS, id)
+                        .await?
+                        .map(|action| Listed::action(id, action)),
+                );
+            }
+        }
+        let mut rows = snapshot.rows(ACTIONS, Scan::forward(ACTIONS.all(), wanted));
+        while !self.failed
+            && let Some((id, action)) = rows.next().await?
+        {
+            all.extend((!actions::is_failing(&action)).then(|| Listed::action(id, action)));
+        }
+        Ok(all)
     }
 }
 
-fn shown((id, job, failure): (JobId, Job, Option<schedule::Failure>)) -> (String, Json) {
-    let state = match &failure {
-        None => "waiting",
-        Some(failure) if failure.will_retry => "retrying",
-        Some(_) => "failed",
-    };
-    let (failures, error) = failure.map(|failure| (failure.count, failure.error)).unzip();
-    let arguments = json!(decode_value::<Datum>(&job.arguments).ok());
-    let due = chrono::DateTime::from_timestamp_millis(job.due.unix_millis() as i64).unwrap_or_default();
-    let columns = [
-        id.to_string(),
-        state.to_owned(),
-        format!("{due:?}"),
-        format!("{} v{}", job.name, job.version),
-        arguments.to_string(),
-    ];
-    let columns: Vec<_> = columns
-        .iter()
-        .chain(&error)
-        .map(|column| column.replace(char::is_control, " "))
-        .collect();
-    let json = json!({
-        "id": id.to_string(),
-        "state": state,
-        "due_ms": job.due.unix_millis(),
-        "period_ms": job.period.map(|period| period.as_millis() as u64),
-        "thunk": job.name,
-        "version": job.version,
-        "arguments": arguments,
-        "failures": failures.unwrap_or(0),
-        "error": error,
-    });
-    (columns.join("\t") + "\n", json)
+/// A job or an action as it is printed.
+struct Listed {
+    has_failed: bool,
+    due: Option<Hlc>,
+    line: String,
+    /// The field of the JSON output that lists it.
+    list: &'static str,
+    json: Json,
+}
+
+impl Listed {
+    fn job((id, job, failure): (JobId, Job, Option<schedule::Failure>)) -> Self {
+        let state = match &failure {
+            None => "waiting",
+            Some(failure) if failure.will_retry => "retrying",
+            Some(_) => "failed",
+        };
+        let (failures, error) = failure.map(|failure| (failure.count, failure.error)).unzip();
+        let arguments = json!(decode_value::<Datum>(&job.arguments).ok());
+        let columns = [
+            id.to_string(),
+            state.to_owned(),
+            time(job.due),
+            format!("{} v{}", job.name, job.version),
+            arguments.to_string(),
+        ];
+        let json = json!({
+            "id": id.to_string(),
+            "state": state,
+            "due_ms": job.due.unix_millis(),
+            "period_ms": job.period.map(|period| period.as_millis() as u64),
+            "thunk": job.name,
+            "version": job.version,
+            "arguments": arguments,
+            "failures": failures.unwrap_or(0),
+            "error": error,
+        });
+        Self {
+            has_failed: error.is_some(),
+            due: Some(job.due),
+            line: line(columns, error),
+            list: "jobs",
+            json,
+        }
+    }
+
+    fn action(id: ActionId, action: Pending) -> Self {
+        let state = match (action.due, &action.error) {
+            (None, _) => "failed",
+            _ if action.is_leased => "running",
+            (_, Some(_)) => "retrying",
+            (_, None) => "waiting",
+        };
+        let arguments = json!(decode_value::<Datum>(&action.arguments).ok());
+        let columns = [
+            id.to_string(),
+            state.to_owned(),
+            action.due.map_or_else(|| "-".to_owned(), time),
+            format!("action {}", action.name),
+            arguments.to_string(),
+        ];
+        let json = json!({
+            "id": id.to_string(),
+            "state": state,
+            "due_ms": action.due.map(Hlc::unix_millis),
+            "action": action.name,
+            "arguments": arguments,
+            "attempts": action.attempts,
+            "error": action.error,
+        });
+        Self {
+            has_failed: actions::is_failing(&action),
+            due: action.due,
+            line: line(columns, action.error),
+            list: "actions",
+            json,
+        }
+    }
+}
+
+fn time(at: Hlc) -> String {
+    let time = chrono::DateTime::from_timestamp_millis(at.unix_millis() as i64);
+    format!("{:?}", time.unwrap_or_default())
+}
+
+fn line(columns: [String; 5], error: Option<String>) -> String {
+    let columns = columns.into_iter().chain(error);
+    Vec::from_iter(columns.map(|column| column.replace(char::is_control, " "))).join("\t") + "\n"
 }

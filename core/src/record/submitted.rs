@@ -10,7 +10,7 @@ use crate::codec::{self, DecodeError};
 use crate::id::TransactionId;
 use crate::key::Value;
 use crate::thunk::build::{REVISED_SWITCH, is_switch};
-use crate::thunk::job::{MAINTENANCE_PREFIX, Run};
+use crate::thunk::job::{Run, wraps_program};
 use crate::thunk::{Guarded, RESERVED_PREFIX};
 use crate::transaction::{Content, ThunkId, ThunkName};
 
@@ -200,7 +200,7 @@ impl<'a> Submitted<'a> {
 
     /// Whether it runs code of the program, which may differ among its builds.
     pub(crate) fn is_of_program(&self) -> bool {
-        !self.thunk.name.starts_with(RESERVED_PREFIX) || self.thunk.name.starts_with(MAINTENANCE_PREFIX)
+        !self.thunk.name.starts_with(RESERVED_PREFIX) || wraps_program(&self.thunk)
     }
 
     /// Whether it is a wrapped call of the program's, with only the keys that its thunk declares.

@@ -14,7 +14,7 @@ use crate::key::Value;
 use crate::protocol::Recovered;
 use crate::store::StoreError;
 use crate::store::disk::Disk;
-use crate::thunk::job::MAINTENANCE_PREFIX;
+use crate::thunk::job::{MAINTENANCE_PREFIX, wraps_program};
 use crate::thunk::{Effects, RESERVED_PREFIX, Registry};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, ThunkId, Transaction};
@@ -32,8 +32,7 @@ pub struct Deployed {
 impl Deployed {
     /// The code of the program with this registry and this build.
     pub fn of(registry: &Registry, build: u64) -> Self {
-        let is_own =
-            |thunk: &&ThunkId| !thunk.name.starts_with(RESERVED_PREFIX) || thunk.name.starts_with(MAINTENANCE_PREFIX);
+        let is_own = |thunk: &&ThunkId| !thunk.name.starts_with(RESERVED_PREFIX) || wraps_program(thunk);
         let own = registry.ids().filter(is_own);
         let thunks: BTreeMap<_, _> = own.map(|thunk| (thunk.clone(), registry.body_hash(thunk))).collect();
         let build = if thunks.is_empty() {

@@ -436,6 +436,10 @@ impl<'a> Evaluation<'a> {
         }
     }
 
+    pub(super) fn has_actions(&self) -> bool {
+        self.rules >= Rules::Level5
+    }
+
     /// Whether the database has groups.
     pub(crate) fn has_groups(&self) -> bool {
         self.view.view.has_groups()

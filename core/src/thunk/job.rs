@@ -1,7 +1,7 @@
 //! Scheduled transactions as they are stored, and what a replica reads of them.
 //!
 //! The schedule is ordinary data, so snapshots, backups and watches carry it like any rows. Its
-//! keys are those of four tables, whose names sort behind nearly all others.
+//! keys are those of a few tables, whose names sort behind nearly all others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -20,10 +20,12 @@ use crate::limits::{JOBS_IN_ROUND_BYTES_MAX, JOBS_IN_ROUND_MAX};
 use crate::time::Hlc;
 use crate::transaction::ThunkId;
 
-/// What the keys of all four tables begin with, and those of the catalog.
+/// What the keys of all those tables begin with, and those of the catalog.
 pub(crate) const OWN_PREFIX: &str = "~plimsoll.";
 /// What the names of the thunks that maintain tables begin with.
 pub const MAINTENANCE_PREFIX: &str = "plimsoll.table";
+/// What the names of the thunks begin with that the workers of actions submit.
+pub const ACTION_PREFIX: &str = "plimsoll.action.";
 /// Each [`Job`] by its id.
 pub(crate) const JOBS: &str = "~plimsoll.jobs";
 /// The last [`Failure`] of each job.
@@ -32,6 +34,26 @@ pub(crate) const FAILURES: &str = "~plimsoll.failures";
 const DUE: &str = "~plimsoll.due";
 /// The number of jobs of each thunk, by version, name and shard.
 const NEEDED: &str = "~plimsoll.needed";
+/// Each action by its id.
+pub(crate) const ACTIONS: &str = "~plimsoll.actions";
+/// An empty entry for each action that waits, by name, time and id.
+pub(super) const ACTIONS_DUE: &str = "~plimsoll.actions.due";
+/// An empty entry for each action that keeps failing, by name and id.
+pub(super) const ACTIONS_FAILING: &str = "~plimsoll.actions.failing";
+/// The number of actions that wait, by name and shard.
+pub(super) const ACTIONS_COUNTED: &str = "~plimsoll.actions.counted";
+
+/// The tables whose keys are placed by their shards.
+const SHARDED: [&str; 8] = [
+    JOBS,
+    FAILURES,
+    DUE,
+    NEEDED,
+    ACTIONS,
+    ACTIONS_DUE,
+    ACTIONS_FAILING,
+    ACTIONS_COUNTED,
+];
 
 /// Jobs fall into so many shards, by the last byte of their ids. Every key of a job ends with that
 /// byte or with the shard, so groups can keep its rows together.
@@ -43,7 +65,12 @@ const COLLECTED_AT_ONCE: Portion = Portion {
     bytes: 256 << 10,
 };
 
-fn key_in(table: &str, parts: &[&[u8]]) -> Key {
+/// Whether a thunk with a reserved name runs code of the program all the same.
+pub(crate) fn wraps_program(thunk: &ThunkId) -> bool {
+    thunk.name.starts_with(MAINTENANCE_PREFIX) || thunk.name.starts_with(ACTION_PREFIX)
+}
+
+pub(super) fn key_in(table: &str, parts: &[&[u8]]) -> Key {
     Key::new([table.as_bytes(), &[0], &parts.concat()].concat())
 }
 
@@ -60,7 +87,7 @@ pub(crate) fn placed_by(key: &Key) -> Option<Key> {
             .strip_prefix(table.as_bytes())
             .is_some_and(|rest| rest.first() == Some(&0))
     };
-    let is_of_job = bytes.starts_with(OWN_PREFIX.as_bytes()) && [JOBS, FAILURES, DUE, NEEDED].iter().any(is_in);
+    let is_of_job = bytes.starts_with(OWN_PREFIX.as_bytes()) && SHARDED.iter().any(is_in);
     is_of_job.then(|| key_in(JOBS, &[&[bytes[bytes.len() - 1] % SHARDS]]))
 }
 
@@ -94,6 +121,10 @@ impl JobId {
     /// This id, and its likes in the other shards.
     pub(super) fn in_all_shards(self) -> impl Iterator<Item = Self> {
         (0..SHARDS).map(move |shard| Self(self.0 ^ u128::from(shard)))
+    }
+
+    pub(super) fn shard(self) -> u8 {
+        self.0 as u8 % SHARDS
     }
 
     pub(crate) fn job_key(self) -> Key {
@@ -164,11 +195,7 @@ impl Job {
     pub(crate) fn needed_key(&self, id: JobId) -> Key {
         key_in(
             NEEDED,
-            &[
-                &self.version.to_be_bytes(),
-                self.name.as_bytes(),
-                &[id.0 as u8 % SHARDS],
-            ],
+            &[&self.version.to_be_bytes(), self.name.as_bytes(), &[id.shard()]],
         )
     }
 }

@@ -17,6 +17,7 @@
 //! debug builds.
 
 mod access;
+pub(crate) mod action_queue;
 #[cfg(feature = "arrow")]
 pub mod arrow;
 pub(crate) mod build;

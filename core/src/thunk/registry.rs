@@ -105,6 +105,9 @@ pub enum RegistryError {
     /// A query function of this name is registered already.
     #[error("query {0} is already registered; rename one of the two")]
     QueryTwice(&'static str),
+    /// An action of this name is registered already.
+    #[error("action {0} is already registered; rename one of the two")]
+    ActionTwice(&'static str),
 }
 
 /// No such thunk is registered.
@@ -210,7 +213,7 @@ impl Registry {
     }
 
     /// Adds a thunk, which may be one of Plimsoll's own.
-    pub(super) fn add<T: Thunk>(&mut self) -> Result<&mut Self, RegistryError> {
+    pub(crate) fn add<T: Thunk>(&mut self) -> Result<&mut Self, RegistryError> {
         self.add_with::<T>(None)
     }
 

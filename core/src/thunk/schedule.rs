@@ -48,16 +48,58 @@ impl Evaluation<'_> {
     ///
     /// The same as for [`schedule`](Evaluation::schedule), or the period is below a millisecond.
     pub fn schedule_every<T: Thunk>(&mut self, name: &str, period: Duration, thunk: &T) -> Result<JobId, Abort> {
+        self.schedule_recurring(name, None, period, thunk)
+    }
+
+    /// Like [`schedule_every`](Evaluation::schedule_every), at `first` and at whole periods after it.
+    /// Those of these times that have passed are left out, so any past 03:00 with a period of a day
+    /// means every day at 03:00.
+    ///
+    /// A job of this `name` and period keeps its next time if that is one of these and has come, so
+    /// a call at every start loses no run that is overdue.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`schedule_every`](Evaluation::schedule_every).
+    pub fn schedule_every_from<T: Thunk>(
+        &mut self,
+        name: &str,
+        first: Hlc,
+        period: Duration,
+        thunk: &T,
+    ) -> Result<JobId, Abort> {
+        self.schedule_recurring(name, Some(first), period, thunk)
+    }
+
+    fn schedule_recurring<T: Thunk>(
+        &mut self,
+        name: &str,
+        first: Option<Hlc>,
+        period: Duration,
+        thunk: &T,
+    ) -> Result<JobId, Abort> {
         self.check_open("schedules a job")?;
         if period < Duration::from_millis(1) {
             let text = format!("the job {name:?} has a period of {period:?}, but the shortest is 1ms");
             return Err(Abort::Malformed(text));
         }
-        let id = JobId::named(name);
-        let mut job = job_of(ThunkId::of::<T>(), thunk, self.now().hlc.plus(period), Some(period))?;
+        let (id, now) = (JobId::named(name), self.now().hlc);
+        let mut job = job_of(
+            ThunkId::of::<T>(),
+            thunk,
+            first.unwrap_or(now.plus(period)),
+            Some(period),
+        )?;
+        if job.due < now {
+            job = job.after(now).expect("the job recurs");
+        }
         if let Some(before) = self.job(id)? {
             self.remove_job(id, &before)?;
-            if before.period == job.period {
+            let is_overdue_run = |first: Hlc| {
+                let since = before.due.unix_millis().checked_sub(first.unix_millis());
+                before.due <= now && since.is_some_and(|ms| u128::from(ms).is_multiple_of(period.as_millis()))
+            };
+            if before.period == job.period && first.is_none_or(is_overdue_run) {
                 job.due = before.due;
             }
         }
@@ -165,7 +207,7 @@ impl Evaluation<'_> {
         })
     }
 
-    fn put_own<T: Serialize + DeserializeOwned>(&mut self, key: &Key, value: &T) -> Result<(), Abort> {
+    pub(super) fn put_own<T: Serialize + DeserializeOwned>(&mut self, key: &Key, value: &T) -> Result<(), Abort> {
         self.with_privilege(true, |this| this.put_as(key, value))
     }
 
@@ -187,7 +229,7 @@ impl Evaluation<'_> {
         self.count_needed(job.needed_key(id), -1)
     }
 
-    fn count_needed(&mut self, key: Key, change: i64) -> Result<(), Abort> {
+    pub(super) fn count_needed(&mut self, key: Key, change: i64) -> Result<(), Abort> {
         let count = self
             .get(&key)?
             .and_then(|count| codec::decode_value::<u64>(&count).ok());

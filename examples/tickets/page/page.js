@@ -1,4 +1,4 @@
-/** @typedef {[number, {customer: string}][]} Rows */
+/** @typedef {[number, {customer: string, receipt?: string | null}][]} Rows */
 /** @typedef {{seats: number, cents: number, holds: Rows, tickets: Rows}} Hall */
 
 /** @param {string} id */
@@ -29,7 +29,7 @@ function show(hall) {
   for (let seat = 1; seat <= hall.seats; seat++) {
     const button = element("seats").children[seat - 1] ?? addButton(seat);
     const row = tickets.get(seat) ?? holds.get(seat);
-    button.className = tickets.has(seat) ? "sold" : holds.has(seat) ? "held" : "free";
+    button.className = row?.receipt ? "sold" : tickets.has(seat) ? "paying" : row ? "held" : "free";
     button.textContent = row ? `${seat} ${button.className}\n${row.customer}` : `${seat}`;
   }
 }

@@ -1,13 +1,18 @@
 //! The tables and transactions of a ticket shop.
 
+mod provider;
+
 use std::time::Duration;
 
+use plimsoll::action::{Action, ActionError, Failed, Run, action};
 use plimsoll::client::staged::Stage;
 use plimsoll::prelude::*;
 use plimsoll::table::{Number, Taken};
 use plimsoll::thunk::{Registry, RegistryError};
 use plimsoll::time::Hlc;
 use serde::{Deserialize, Serialize};
+
+pub use provider::Provider;
 
 pub const SEATS: u32 = 40;
 pub const HOLD_LASTS: Duration = Duration::from_secs(20);
@@ -29,6 +34,7 @@ pub struct Ticket {
     pub seat: u32,
     pub customer: String,
     pub cents: i64,
+    pub receipt: Option<String>,
     #[cfg(feature = "sold-at")]
     pub sold_at_ms: Option<u64>,
 }
@@ -88,17 +94,39 @@ pub fn sell(tx: &mut Evaluation<'_>, seat: u32, customer: &str, cents: i64) -> R
         seat,
         customer: customer.to_owned(),
         cents,
+        receipt: None,
         #[cfg(feature = "sold-at")]
         sold_at_ms: Some(tx.now().hlc.unix_millis()),
     };
     ticket.save(tx)?;
+    charge(seat, customer, cents).enqueue(tx)?;
     Ok(cents)
+}
+
+/// Runs in a worker after the sale has committed, perhaps more than once.
+#[action(name = "shop.charge", timeout = "5s", then = charged)]
+pub async fn charge(run: Run<'_, Provider>, seat: u32, customer: &str, cents: i64) -> Result<String, ActionError> {
+    let receipt = run.state().charge(run.key(), customer, cents).await?;
+    receipt.ok_or_else(|| ActionError::Fail(format!("the card for seat {seat} is declined")))
+}
+
+/// Takes the result of [`charge`], once.
+#[thunk(name = "shop.charged")]
+pub fn charged(tx: &mut Evaluation<'_>, call: Charge, result: Result<String, Failed>) -> Result<(), Abort> {
+    let mut ticket = sold(tx, call.seat)?;
+    match result {
+        Ok(receipt) => ticket.receipt = Some(receipt),
+        Err(Failed::Refused(_)) => return Ticket::TABLE.delete(tx, call.seat),
+        // The card may have been charged, so the seat stays taken, and `plimsoll jobs` lists the case.
+        Err(unknown) => return Err(Abort::Refused(unknown.to_string())),
+    }
+    ticket.save(tx)
 }
 
 /// Passes a ticket on to another customer.
 #[thunk(name = "shop.give")]
 pub fn give(tx: &mut Evaluation<'_>, seat: u32, customer: &str) -> Result<(), Abort> {
-    let mut ticket = Ticket::load(tx, seat)?.ok_or_else(|| Abort::Refused(format!("seat {seat} is not sold")))?;
+    let mut ticket = sold(tx, seat)?;
     ticket.customer = name(customer)?;
     ticket.save(tx)
 }
@@ -122,6 +150,10 @@ pub fn show_hall(db: &mut Evaluation<'_>) -> Result<Hall, Abort> {
     })
 }
 
+fn sold(tx: &mut Evaluation<'_>, seat: u32) -> Result<Ticket, Abort> {
+    Ticket::load(tx, seat)?.ok_or_else(|| Abort::Refused(format!("seat {seat} is not sold")))
+}
+
 fn name(customer: &str) -> Result<String, Abort> {
     if customer.trim().is_empty() || customer.chars().count() > 40 {
         return Err(Abort::Refused("enter a name of 1 to 40 characters".into()));
@@ -134,5 +166,6 @@ pub fn registry() -> Result<Registry, RegistryError> {
     registry.table(Hold::TABLE)?.table(Ticket::TABLE)?.table(DEMAND)?;
     registry.register::<Reserve>()?.register::<CoolDown>()?;
     registry.register::<Sell>()?.register::<Give>()?.query::<ShowHall>()?;
+    registry.action::<Charge>()?;
     Ok(registry)
 }

@@ -9,9 +9,8 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use plimsoll::Plimsoll;
 use plimsoll::net::{Credentials, CredentialsFiles};
-use tickets::{check_out, give, registry, reserve};
+use tickets::{Charge, Provider, check_out, give, registry, reserve};
 use tokio::net::TcpListener;
-use tokio::signal::unix::{SignalKind, signal};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -52,7 +51,7 @@ async fn main() -> ExitCode {
 }
 
 async fn run(arguments: Arguments) -> Result<()> {
-    let mut terminated = signal(SignalKind::terminate())?;
+    let terminated = terminated()?;
     let database = match arguments.command {
         None => open_embedded().await?,
         Some(Command::Node { number }) => open_node(number).await?,
@@ -61,10 +60,23 @@ async fn run(arguments: Arguments) -> Result<()> {
     let result = tokio::select! {
         result = work(&database, arguments) => result,
         _ = tokio::signal::ctrl_c() => Ok(()),
-        _ = terminated.recv() => Ok(()),
+        _ = terminated => Ok(()),
     };
     database.shutdown().await;
     result
+}
+
+/// Waits for SIGTERM, with which service managers stop a program.
+#[cfg(unix)]
+fn terminated() -> Result<impl Future> {
+    use tokio::signal::unix::{SignalKind, signal};
+    let mut signals = signal(SignalKind::terminate())?;
+    Ok(async move { signals.recv().await })
+}
+
+#[cfg(not(unix))]
+fn terminated() -> Result<impl Future> {
+    Ok(std::future::pending::<()>())
 }
 
 async fn work(database: &Plimsoll, arguments: Arguments) -> Result<()> {
@@ -72,7 +84,10 @@ async fn work(database: &Plimsoll, arguments: Arguments) -> Result<()> {
         None | Some(Command::Web) => {
             let listener = TcpListener::bind(arguments.listen).await?;
             println!("the shop is at http://{}", listener.local_addr()?);
-            axum::serve(listener, web::router(database.clone())).await?;
+            tokio::select! {
+                served = axum::serve(listener, web::router(database.clone())) => served?,
+                worked = database.worker(Provider::default()).action::<Charge>().run() => worked?,
+            }
         }
         Some(Command::Node { .. }) => std::future::pending().await,
         Some(Command::Buy { seat, customer }) => {

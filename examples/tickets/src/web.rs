@@ -46,7 +46,7 @@ async fn hold(State(database): State<Plimsoll>, Json(order): Json<Order>) -> (St
 async fn buy(State(database): State<Plimsoll>, Json(order): Json<Order>) -> (StatusCode, String) {
     let stages = move |stage| check_out(stage, order.seat, order.customer.clone(), order.voucher.clone());
     match database.staged(stages).await.map(|sale| sale.committed.output) {
-        Ok(cents) => (StatusCode::OK, format!("sold for €{}.{:02}", cents / 100, cents % 100)),
+        Ok(cents) => (StatusCode::OK, format!("charging €{}.{:02}", cents / 100, cents % 100)),
         Err(StagedError::Submit(SubmitError::Aborted { abort, .. })) => (StatusCode::CONFLICT, abort.to_string()),
         Err(error) => unavailable(error),
     }

@@ -1,11 +1,12 @@
 //! The shop under simulated crashes, partitions, failing disks and wrong clocks.
 
+use plimsoll::action::ActionError;
 use plimsoll::prelude::*;
-use plimsoll::schedule::JOBS;
+use plimsoll::schedule::{JOBS, Job};
 use plimsoll::table::Number;
 use plimsoll_sim::Kit;
 use plimsoll_sim::kit::{CallEnd, State};
-use tickets::{CoolDown, DEMAND, HOLD_LASTS, Hold, SEATS, Sell, Ticket, check_out, reserve};
+use tickets::{Charge, CoolDown, DEMAND, HOLD_LASTS, Hold, SEATS, Sell, Ticket, check_out, reserve};
 
 #[test]
 fn no_seat_is_sold_twice() {
@@ -16,6 +17,10 @@ fn no_seat_is_sold_twice() {
         .registered(Hold::TABLE)
         .registered(Ticket::TABLE)
         .thunk::<CoolDown>()
+        .action::<Charge>(|call, run, _| match call.seat {
+            13 => Err(ActionError::Fail("declined".into())),
+            _ => Ok(run.key().to_owned()),
+        })
         .workload(|random| {
             let (seat, customer) = order(random.bits());
             reserve(seat, customer)
@@ -28,8 +33,10 @@ fn no_seat_is_sold_twice() {
         .invariant("the price will come down again", each_demand_has_its_job)
         .at_end("each buyer has the ticket", |state, told| {
             let mut sales = told.of::<Sell>();
-            sales.retain(|sale| matches!(sale.end, CallEnd::Committed { .. }));
+            sales.retain(|sale| matches!(sale.end, CallEnd::Committed { .. }) && sale.submitted.seat != 13);
             assert!(!sales.is_empty());
+            let tickets = state.all_as::<Ticket>(Ticket::TABLE.name())?;
+            assert!(tickets.iter().any(|(_, ticket)| ticket.receipt.is_some()));
             for Sell { seat, customer, .. } in sales.into_iter().map(|sale| sale.submitted) {
                 let ticket = state.get_as::<Ticket>(&Ticket::TABLE.key(seat))?;
                 assert_eq!(ticket.map(|ticket| ticket.customer), Some(customer));
@@ -56,6 +63,8 @@ fn sold_seats_are_not_held(state: &State<'_>) -> Result<(), String> {
 
 fn each_demand_has_its_job(state: &State<'_>) -> Result<(), String> {
     let demand = state.get_as::<Number>(&DEMAND.key(()))?.unwrap_or_default();
-    assert_eq!(demand.0, state.range(&JOBS.all()).count() as i64);
+    let jobs = state.all_as::<Job>(JOBS.name())?;
+    let cooling = jobs.iter().filter(|(_, job)| job.name == CoolDown::NAME);
+    assert_eq!(demand.0, cooling.count() as i64);
     Ok(())
 }

@@ -216,8 +216,8 @@ function* problems(cluster) {
   }
   const overdue = (cluster.now_ms ?? 0) - (cluster.schedule?.next_due_ms ?? Infinity);
   if (overdue > OVERDUE_MS) {
-    const advice = "Check that the cluster commits, and that jobs are not added faster than run.";
-    yield ["warn", `A scheduled transaction is ${duration(overdue)} overdue. ${advice}`];
+    const advice = "Check that the cluster commits, and that workers run and keep up.";
+    yield ["warn", `A job or action is ${duration(overdue)} overdue. ${advice}`];
   }
 }
 

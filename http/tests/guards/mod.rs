@@ -1,6 +1,7 @@
 //! Every way to run a program's code for a caller, or to hold a stream, against every guard. A new
 //! entry point adds a row to [`ROWS`].
 
+mod action;
 mod ways;
 
 use std::time::Duration;
@@ -17,8 +18,9 @@ use super::Service;
 use super::loopback::{Cluster, PATIENCE};
 use ways::{Entry, Path, Way};
 
-const ROWS: [(Path, Entry); 17] = [
+const ROWS: [(Path, Entry); 18] = [
     (Path::Direct, Entry::Query),
+    (Path::Direct, Entry::Action),
     (Path::Embedded, Entry::Query),
     (Path::Embedded, Entry::Live),
     (Path::Embedded, Entry::DryRun),
@@ -53,6 +55,9 @@ fn applies(guard: Guard, (path, entry): (Path, Entry)) -> bool {
     match (guard, path, entry) {
         // It runs no function.
         (Panics | Recurses | ReturnsTooMuch | NeverReturns, _, Entry::Watch) => false,
+        // It runs on its worker's runtime. `tests/table/actions.rs` has its scopes and its timeout,
+        // and `cli/tests/actions/` its deploys.
+        (_, _, Entry::Action) => matches!(guard, Panics | ReturnsTooMuch),
         // It has no client, encodes nothing, and blocks only its own thread.
         (_, Path::Direct, _) => matches!(guard, Panics | Recurses),
         // It has no certificate, and no other build.
@@ -121,6 +126,8 @@ fn registry(release: &str) -> Registry {
         "first" => all.query::<first::Ask>().unwrap().register::<first::Tell>().unwrap(),
         _ => all.query::<second::Ask>().unwrap().register::<second::Tell>().unwrap(),
     };
+    all.register::<action::Enqueue>().unwrap();
+    all.action::<action::Misbehave>().unwrap();
     all
 }
 

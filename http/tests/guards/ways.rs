@@ -27,6 +27,7 @@ pub(super) enum Path {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Entry {
+    Action,
     Query,
     Live,
     /// Several live queries on one stream.
@@ -104,6 +105,7 @@ impl<'a> Way<'a> {
             return self.next_over_http().await;
         };
         match self.entry {
+            Entry::Action => Err(super::action::error_of(database, self.how).await),
             Entry::Query => database.query(&ask(self.how)).await.map_err(text),
             Entry::Call => Ok(database.submit(&tell(self.how)).await.map_err(text)?.output),
             Entry::DryRun => database
@@ -154,6 +156,7 @@ impl<'a> Way<'a> {
         let encoded = utf8_percent_encode(&arguments.to_string(), NON_ALPHANUMERIC).to_string();
         let list = json!({ "subscriptions": [{ "query": "ask", "arguments": arguments }] });
         let (target, body) = match self.entry {
+            Entry::Action => unreachable!("workers have no route"),
             Entry::Query => (format!("GET /v1/query/ask?args={encoded}"), String::new()),
             Entry::Live => (format!("GET /v1/live/ask?args={encoded}"), String::new()),
             Entry::LiveList => ("POST /v1/live".to_owned(), list.to_string()),

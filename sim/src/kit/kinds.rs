@@ -4,12 +4,14 @@
 use std::any::TypeId;
 use std::collections::BTreeMap;
 
+use plimsoll::action::Action;
 use plimsoll::codec;
 use plimsoll::key::Value;
 use plimsoll::table::Definition;
 use plimsoll::thunk::{Registry, Thunk, Wrapped, unwrapped};
 use plimsoll::transaction::Outcome;
 use plimsoll::transaction::ThunkId;
+use plimsoll_core::internal::actions::StepOf;
 
 use super::words::{Tables, in_words};
 
@@ -32,10 +34,23 @@ struct Kind {
 impl Kinds {
     /// Adds a kind, unless it is known already. Panics if another type has this name and version.
     pub(super) fn add<T: Thunk>(&mut self) {
+        self.add_with::<T>(register::<T>);
+    }
+
+    pub(super) fn add_action<A: Action>(&mut self) {
+        self.add_with::<StepOf<A>>(|registry| {
+            registry.action::<A>().unwrap_or_else(|error| panic!("{error}"));
+        });
+        if A::THEN.is_some() {
+            self.add::<A::Then>();
+        }
+    }
+
+    fn add_with<T: Thunk>(&mut self, register: fn(&mut Registry)) {
         let (id, of) = (ThunkId::of::<T>(), TypeId::of::<T>());
         let kind = Kind {
             of,
-            register: register::<T>,
+            register,
             arguments: told::<T>,
             output: told_output::<T>,
         };

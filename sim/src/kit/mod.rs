@@ -8,6 +8,7 @@
 //! that of a serial execution. `docs/guide/testing.md` describes the kit. Its tests are in
 //! `tests/kit.rs`.
 
+mod actions;
 mod failure;
 pub(crate) mod features;
 mod invariant;
@@ -31,12 +32,14 @@ use std::fmt::Debug;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
+use plimsoll::action::{Action, ActionError, Run};
 use plimsoll::client::arguments;
 use plimsoll::client::staged::{Stage, Staging};
 use plimsoll::groups::Rule;
 use plimsoll::table::{Definition, Table, TableKey};
 use plimsoll::thunk::Thunk;
 use plimsoll::transaction::{Abort, ThunkId};
+use plimsoll_core::internal::actions::StepOf;
 use plimsoll_workload::check::Verdict;
 use serde::de::DeserializeOwned;
 
@@ -346,6 +349,23 @@ impl Kit {
     {
         self.kinds.add::<T>();
         self.asking(weight, Draw::stages(draw))
+    }
+
+    /// Registers an action and its `then`, and lets the clients work on it between their own calls.
+    /// The simulator does no I/O, so `answer` stands for each attempt. It must take its random
+    /// numbers from its last argument only.
+    ///
+    /// Results are delayed, and a quarter of the attempts time out after they have run, so that the
+    /// action is repeated and the first result comes late or never. Actions may still be pending
+    /// when the load ends.
+    #[must_use]
+    pub fn action<A: Action>(
+        mut self,
+        answer: impl Fn(A, Run<'_, ()>, &mut Stream) -> Result<A::Output, ActionError> + 'static,
+    ) -> Self {
+        self.kinds.add_action::<A>();
+        let mock = Rc::new(actions::Mock::of(answer));
+        self.asking(1, Draw::Action(mock, |step| drawn(&StepOf::<A>::from(step))))
     }
 
     /// Rehearses a deploy. The nodes begin with this kit's program, and go to that of `next` and back

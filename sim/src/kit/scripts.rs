@@ -14,13 +14,15 @@ use plimsoll::protocol::ReadMode;
 use plimsoll::thunk::{Registry, Thunk, unwrapped};
 use plimsoll::transaction::{Abort, ThunkId};
 use plimsoll_workload::history::MicroOperation;
-use plimsoll_workload::random::Stream;
+use plimsoll_workload::random::{Seed, Stream};
 
+use super::actions::{Mock, Reports, WorkerTurn};
 use super::kinds::Kinds;
 use super::memory::Memory;
 use super::seen::{Seen, Sight, Submitted, entries_of, everything};
 use super::timetable::Departure;
 use crate::client::{Ask, Ending, Event, Next, Noted, Reply, Script, Scripts, StagedScript, Turn, new_id};
+use plimsoll_core::internal::actions::Step;
 use plimsoll_core::internal::builds::Called;
 
 /// How long a client rests that has nothing to submit, in microseconds.
@@ -73,6 +75,8 @@ pub(super) enum Draw {
     Thunk(DrawThunk),
     /// A transaction in stages.
     Stages(DrawStages),
+    /// A turn as the worker of an action, with the function that encodes its steps.
+    Action(Rc<Mock>, fn(Step) -> Drawn),
 }
 
 /// The options with which staged transactions are started.
@@ -85,6 +89,12 @@ pub(super) struct Setting {
 }
 
 impl Setting {
+    /// The script of a transaction without declared keys.
+    fn open(&self, drawn: Drawn, random: &mut Stream) -> StagedScript {
+        let called = (drawn.thunk, drawn.arguments);
+        StagedScript::alone(drawn.name, &self.registry, new_id(random), self.staging.clone(), called)
+    }
+
     /// Gives arguments their names, as a handle does for a node of another build.
     pub(super) fn name(&self, thunk: &ThunkId, arguments: &mut Value) {
         if self.meets_other_builds
@@ -115,7 +125,8 @@ impl Draw {
 /// The clients' scripts.
 pub(super) struct KitScripts {
     pub(super) sources: Rc<Vec<Source>>,
-
+    /// What the workers of each source have yet to submit.
+    pub(super) reports: Vec<Reports>,
     pub(super) seen: Rc<RefCell<Seen>>,
     pub(super) builds: Vec<Rc<Setting>>,
     /// The only transactions that are still to begin; `None` if clients draw freely.
@@ -125,7 +136,15 @@ pub(super) struct KitScripts {
 impl KitScripts {
     /// Chooses workloads by their weights, until one has a transaction for the client.
     fn draw(&self, client: usize, now_us: u64, random: &mut Stream) -> Option<Box<dyn Script>> {
-        let mut weights: Vec<u64> = self.sources.iter().map(|source| source.weight).collect();
+        if let Some(source) = self.reports.iter().position(|reports| reports.has_ready(now_us)) {
+            return self.depart(source, (client, now_us), random);
+        }
+        // Workers must keep up whatever the weights of the workloads are.
+        let total: u64 = self.sources.iter().map(|source| source.weight).sum();
+        let mut weights = Vec::from_iter(self.sources.iter().map(|source| match source.draw {
+            Draw::Action(..) => total.div_ceil(8),
+            _ => source.weight,
+        }));
         (0..weights.len()).find_map(|_| {
             let source = random.weighted(&weights);
             weights[source] = 0;
@@ -141,17 +160,13 @@ impl KitScripts {
             source,
             random: random.clone(),
         };
-        let script = self.script(&self.sources[source], client, random)?;
+        let script = self.script(source, (client, time_us), random)?;
         self.seen.borrow_mut().departures.push(departure);
         Some(script)
     }
 
-    fn script(
-        &self,
-        Source { draw, build, .. }: &Source,
-        client: usize,
-        random: &mut Stream,
-    ) -> Option<Box<dyn Script>> {
+    fn script(&self, source: usize, (client, now_us): (usize, u64), random: &mut Stream) -> Option<Box<dyn Script>> {
+        let Source { draw, build, .. } = &self.sources[source];
         let (setting, seen) = (Rc::clone(&self.builds[*build]), Rc::clone(&self.seen));
         let stages = match draw {
             Draw::Thunk(draw) => {
@@ -160,11 +175,24 @@ impl KitScripts {
                     let drawn = drawn.wrapped(&setting.registry);
                     return Some(Box::new(Submission { drawn, setting, seen }));
                 }
-                let (id, staging) = (new_id(random), setting.staging.clone());
-                let (registry, called) = (&setting.registry, (drawn.thunk, drawn.arguments));
-                StagedScript::alone(drawn.name, registry, id, staging, called)
+                setting.open(drawn, random)
             }
             Draw::Stages(draw) => draw(random, &setting),
+            &Draw::Action(ref mock, encode) => {
+                return Some(Box::new(WorkerTurn {
+                    mock: Rc::clone(mock),
+                    reports: self.reports[source].clone(),
+                    registry: Arc::clone(&setting.registry),
+                    submit: Box::new(move |step, random| {
+                        let (setting, seen) = (Rc::clone(&setting), Rc::clone(&seen));
+                        let stages = setting.open(encode(step), random);
+                        Box::new(InStages { stages, setting, seen })
+                    }),
+                    now_us,
+                    random: Seed(random.bits()).stream("kit.worker"),
+                    submitted: None,
+                }));
+            }
         };
         Some(Box::new(InStages { stages, setting, seen }))
     }

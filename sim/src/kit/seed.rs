@@ -2,7 +2,7 @@
 //! on it.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use plimsoll_workload::check::{self, Checks, Verdict, Violation};
 use plimsoll_workload::random::Seed;
 
 use super::Kit;
+use super::actions::{Reports, unregistered};
 use super::features::judge_queries;
 use super::invariant::{Invariants, guarded};
 use super::kinds::Kinds;
@@ -56,6 +57,8 @@ pub(super) struct SeedRun {
     pub(super) faults: BTreeMap<String, u64>,
     pub(super) verdicts: Vec<(String, Verdict)>,
     pub(super) stalls: Vec<Stall>,
+    /// Warnings of jobs and actions that cannot run.
+    pub(super) unregistered: BTreeSet<String>,
     /// What happened, as text for people.
     pub(super) trace: String,
     /// What the page of a failure shows; empty if no check failed.
@@ -77,7 +80,8 @@ impl SeedRun {
             Verdict::Unknown { why, .. } => Some(format!("{name} could not decide: {why}")),
             Verdict::Pass | Verdict::Fail(_) => None,
         });
-        for warning in self.stalls.iter().map(Stall::to_string).chain(undecided) {
+        let stalls = self.stalls.iter().map(Stall::to_string);
+        for warning in stalls.chain(undecided).chain(self.unregistered.iter().cloned()) {
             let _ = writeln!(
                 std::io::stderr(),
                 "warning: seed {seed} of {}: {warning}",
@@ -148,7 +152,7 @@ impl Kit {
         let seen = Rc::new(RefCell::new(Seen::default()));
         let scripts = KitScripts {
             sources: Rc::clone(&self.sources),
-
+            reports: self.sources.iter().map(|_| Reports::default()).collect(),
             seen: Rc::clone(&seen),
             timetable: timetable.map(<[_]>::to_vec),
             builds: builds.clone(),
@@ -280,6 +284,11 @@ impl Kit {
             let strays = strays.map(|one| format!("{} has another home than its id gives (I-34)", one.id));
             verdicts.push(("homes".to_owned(), fail_if_any("wrong-home", strays.collect(), 0)));
         }
+        let unregistered = unregistered(&ends, |thunk| {
+            registries.iter().any(|registry| registry.contains(thunk))
+        });
+        run.faults
+            .extend((!unregistered.is_empty()).then_some(("unregistered", unregistered.len() as u64)));
         seen.sights.extend(ends);
         seen.sights.sort_by_key(|sight| sight.at);
         let replay = Replay {
@@ -318,6 +327,7 @@ impl Kit {
             departures: seen.departures.clone(),
             verdicts,
             stalls,
+            unregistered,
         })
     }
 

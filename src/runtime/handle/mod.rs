@@ -1,5 +1,6 @@
 //! The handle on a database, and its methods.
 
+pub(crate) mod actions;
 pub(crate) mod catalog;
 pub(crate) mod database;
 pub(crate) mod dry_run;

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::action::Action;
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::error::ReadError;
 use crate::runtime::handle::shared::{DEADLINE, Shared, check_runtime};
@@ -129,6 +130,12 @@ impl Builder {
     /// give all of its thunks one name by a type alias.
     pub fn thunks<T: ThunkList>(mut self) -> Self {
         self.thunks.register_all::<T>();
+        self
+    }
+
+    /// Registers an action and the thunk of its `then`. Only a [worker](Plimsoll::worker) runs it.
+    pub fn action<A: Action>(mut self) -> Self {
+        self.thunks.register_action::<A>();
         self
     }
 

@@ -9,6 +9,7 @@ use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
 use super::Opening;
+use crate::action::Action;
 use crate::driver::Gate;
 use crate::groups::Layout;
 use crate::id::{GroupId, NodeId};
@@ -83,6 +84,12 @@ impl RemoteBuilder {
     /// give all of its thunks one name by a type alias.
     pub fn thunks<T: ThunkList>(mut self) -> Self {
         self.thunks.register_all::<T>();
+        self
+    }
+
+    /// Registers an action and the thunk of its `then`. Only a [worker](Plimsoll::worker) runs it.
+    pub fn action<A: Action>(mut self) -> Self {
+        self.thunks.register_action::<A>();
         self
     }
 

@@ -16,6 +16,7 @@ use super::founding::{Founded, Founders};
 use super::relay;
 use super::tables;
 use super::{Opening, deploy};
+use crate::action::Action;
 use crate::driver::{Budget, LogWriter, Policy, Shape, Worker};
 use crate::id::{ClusterId, NodeId};
 use crate::net::{self, Address, Bounds, Caller, Credentials, Endpoint};
@@ -181,6 +182,12 @@ impl NodeBuilder {
     /// give all of its thunks one name by a type alias.
     pub fn thunks<T: ThunkList>(mut self) -> Self {
         self.thunks.register_all::<T>();
+        self
+    }
+
+    /// Registers an action and the thunk of its `then`. Only a [worker](Plimsoll::worker) runs it.
+    pub fn action<A: Action>(mut self) -> Self {
+        self.thunks.register_action::<A>();
         self
     }
 

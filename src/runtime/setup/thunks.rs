@@ -1,5 +1,6 @@
 //! The thunks that a builder collects until it opens.
 
+use crate::action::Action;
 use crate::table::Definition;
 use crate::thunk::{QueryFn, Registry, RegistryError, Thunk, ThunkList};
 
@@ -28,6 +29,15 @@ impl Thunks {
     pub(crate) fn register<T: Thunk>(&mut self) {
         if let Ok(registry) = &mut self.registry
             && let Err(error) = registry.register::<T>()
+        {
+            self.registry = Err(error);
+        }
+    }
+
+    /// Adds an action.
+    pub(crate) fn register_action<A: Action>(&mut self) {
+        if let Ok(registry) = &mut self.registry
+            && let Err(error) = registry.action::<A>()
         {
             self.registry = Err(error);
         }

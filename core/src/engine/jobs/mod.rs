@@ -5,6 +5,7 @@
 //! submits each run, and that mostly only one does. See `docs/internals/protocol.md#jobs`.
 
 mod throttle;
+mod unregistered;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -25,6 +26,7 @@ use crate::thunk::{Agenda, Collect, FootprintError, Keys, Level, RunFailed, Thun
 use crate::time::{Hlc, Monotonic, Now};
 use crate::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
 use throttle::Throttle;
+use unregistered::Unregistered;
 
 /// For how long the first due job must stay unrun before the next coordinator stands in.
 const STAND_IN_AFTER: Duration = Duration::from_secs(2);
@@ -91,6 +93,7 @@ pub(crate) struct Jobs {
     /// and the process that submitted it has mostly died of it.
     skipped: VecDeque<Mark>,
     throttle: Throttle,
+    unregistered: Unregistered,
     /// The result of the present call of `tend`.
     steps: Vec<JobStep>,
 }
@@ -206,6 +209,7 @@ impl Jobs {
         if !self.is_asking && self.open == 0 {
             let mut groups = Vec::new();
             for (group, due) in cx.findings.next_jobs() {
+                self.unregistered.tend(cx, now.monotonic);
                 let round_at = self.next_round(cx, (group, due), (time, now.monotonic), &has_capacity);
                 self.wake_at = self.wake_at.min(round_at);
                 groups.extend((round_at <= now.monotonic).then_some(group));

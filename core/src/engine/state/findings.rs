@@ -87,6 +87,15 @@ impl Findings {
         self.outlooks().values().any(|outlook| outlook.needed.contains(thunk))
     }
 
+    /// The thunks for which jobs here wait.
+    pub(crate) fn needed(&self) -> BTreeSet<ThunkId> {
+        self.outlooks()
+            .values()
+            .flat_map(|outlook| &outlook.needed)
+            .cloned()
+            .collect()
+    }
+
     fn outlooks(&self) -> MutexGuard<'_, BTreeMap<GroupId, Outlook>> {
         self.outlooks.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::restore;
 use crate::codec::{annex_at, decode_value};
 use crate::key::{Key, Value};
+use crate::thunk::action_queue::{self, ActionId};
 use crate::thunk::job::{self, JobId};
 use crate::thunk::{Evaluation, Thunk};
 use crate::transaction::{Abort, ThunkId};
@@ -17,9 +18,9 @@ pub enum Administer {
     Load(Vec<(Key, Option<Value>)>),
     /// Makes these jobs due that wait for another attempt.
     Wake(Vec<JobId>),
-    /// The same, also for those that have failed for good.
+    /// The same, also for those that have failed for good, and for actions.
     Retry(Vec<JobId>),
-    /// Cancels jobs, and forgets their failures.
+    /// Cancels jobs or actions, and forgets their failures.
     Cancel(Vec<JobId>),
     /// Removes rows with their index entries.
     DeleteRows(Vec<Key>),
@@ -46,9 +47,13 @@ impl Thunk for Administer {
                 load(evaluation, key, value.as_ref()).map(|()| true)
             }),
             Self::Wake(jobs) => count(jobs, |id| evaluation.retry(*id, false)),
-            Self::Retry(jobs) => count(jobs, |id| evaluation.retry(*id, true)),
+            Self::Retry(jobs) => count(jobs, |id| {
+                Ok(evaluation.retry(*id, true)?
+                    || evaluation.has_actions() && evaluation.retry_action(ActionId(*id))?)
+            }),
             Self::Cancel(jobs) => count(jobs, |id| {
-                Ok(evaluation.get(&id.failure_key())?.is_some() | evaluation.cancel(*id)?)
+                let was_job = evaluation.get(&id.failure_key())?.is_some() | evaluation.cancel(*id)?;
+                Ok(was_job || evaluation.has_actions() && evaluation.drop_action(ActionId(*id))?)
             }),
             Self::DeleteRows(rows) => count(rows, |row| delete_row(evaluation, row)),
         }
@@ -60,6 +65,15 @@ fn count<T>(all: &[T], mut change: impl FnMut(&T) -> Result<bool, Abort>) -> Res
 }
 
 fn load(evaluation: &mut Evaluation<'_>, key: &Key, value: Option<&Value>) -> Result<(), Abort> {
+    if evaluation.has_actions() {
+        if let Some(id) = ActionId::of_row_key(key)
+            && let Ok(action) = value.map(decode_value).transpose()
+        {
+            return evaluation.set_action(id, action.as_ref());
+        } else if action_queue::is_derived(key) {
+            return Ok(());
+        }
+    }
     match (JobId::of_job_key(key), value.map(decode_value).transpose()) {
         (Some(id), Ok(job)) => evaluation.set_job(id, job),
         _ if job::is_derived(key) => Ok(()),

@@ -1,0 +1,288 @@
+//! Actions in an embedded database: attempts, results, cancelling, and what a worker refuses.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use plimsoll::action::{ACTIONS, Action, ActionError, ActionId, Failed, Pending, Run, action};
+use plimsoll::prelude::*;
+use plimsoll::runtime::WorkerError;
+use plimsoll::schedule::{FAILURES, JobId};
+use plimsoll_core::internal::Administer;
+use plimsoll_core::internal::actions::{Lease, Step, StepOf};
+
+use super::{HOUR, STRICT, all, also_with_groups, builder, until};
+
+also_with_groups!(
+    each_way_in_which_an_attempt_ends_gives_one_result,
+    aborted_cancelled_and_future_actions_do_not_run,
+    the_first_success_wins_and_an_outdated_failure_is_ignored,
+    a_result_outlasts_an_abort_of_then,
+    no_action_is_leased_during_an_import,
+);
+
+const RESULTS: Table<String, Vec<Result<String, Failed>>> = Table::new("results");
+const CLOSED: Table<(), bool> = Table::new("closed");
+
+/// The argument and the key of each attempt.
+type Calls = Arc<Mutex<Vec<(String, String)>>>;
+
+#[action(attempts = 3, timeout = "200ms", backoff = "1ms", then = sent)]
+async fn deliver(run: Run<'_, Calls>, how: &str) -> Result<String, ActionError> {
+    run.state().lock().unwrap().push((how.into(), run.key().into()));
+    match how {
+        "flaky" if run.attempt() < 3 => Err(std::io::Error::other("reset"))?,
+        "down" => Err(ActionError::Retry("€".repeat(1 << 20))),
+        "declined" => Err(ActionError::Fail("no funds".into())),
+        "panics" => panic!("on purpose"),
+        "hangs" => std::future::pending().await,
+        "large" => Ok("x".repeat(100_000)),
+        _ => Ok(format!("attempt {}", run.attempt())),
+    }
+}
+
+#[thunk]
+fn sent(tx: &mut Evaluation<'_>, call: Deliver, result: Result<String, Failed>) -> Result<(), Abort> {
+    let mut results = RESULTS.get(tx, &call.how)?.unwrap_or_default();
+    results.push(result);
+    RESULTS.put(tx, &call.how, &results)?;
+    match CLOSED.get(tx, ())? {
+        Some(true) => Err(Abort::Refused("closed".into())),
+        _ => Ok(()),
+    }
+}
+
+mod later {
+    use super::*;
+
+    #[action]
+    pub(super) async fn deliver(_: Run<'_, ()>, how: &str, express: Option<&str>) -> Result<(), ActionError> {
+        Err(ActionError::Fail(format!("{how} {express:?}")))
+    }
+}
+
+#[thunk]
+fn order(tx: &mut Evaluation<'_>, how: &str) -> Result<ActionId, Abort> {
+    match how {
+        "aborts" => deliver(how).enqueue(tx).and(Err(Abort::Refused("no".into()))),
+        "future" => deliver(how).enqueue_at(tx, tx.now().hlc.plus(HOUR)),
+        "soon" => deliver(how).enqueue_at(tx, tx.now().hlc.plus(Duration::from_millis(200))),
+        "unset" => later::deliver(how, None).enqueue(tx),
+        "express" => later::deliver(how, Some("yes")).enqueue(tx),
+        _ => deliver(how).enqueue(tx),
+    }
+}
+
+#[thunk]
+fn revoke(tx: &mut Evaluation<'_>, id: ActionId) -> Result<bool, Abort> {
+    id.cancel(tx)
+}
+
+#[thunk(writes("k"))]
+fn declared(tx: &mut Evaluation<'_>) -> Result<ActionId, Abort> {
+    deliver("").enqueue(tx)
+}
+
+async fn open() -> Plimsoll {
+    let builder = builder().thunks::<(Order, Revoke, Declared)>();
+    builder.action::<Deliver>().open().await.unwrap()
+}
+
+fn work(database: &Plimsoll) -> Calls {
+    let calls = Calls::default();
+    tokio::spawn(database.worker(calls.clone()).action::<Deliver>().at_once(2).run());
+    calls
+}
+
+async fn enqueue(database: &Plimsoll, how: &str) -> ActionId {
+    database.submit(&order(how)).await.unwrap().output
+}
+
+async fn pending(database: &Plimsoll, id: ActionId) -> Pending {
+    database.row(STRICT, ACTIONS, id).await.unwrap().unwrap()
+}
+
+async fn result(database: &Plimsoll, how: &str) -> Result<String, Failed> {
+    let read = async || database.row(STRICT, RESULTS, how).await.unwrap();
+    until("the result is committed", async || read().await.is_some()).await;
+    let [only] = read().await.unwrap().try_into().unwrap();
+    only
+}
+
+async fn step(database: &Plimsoll, step: Step) -> Vec<Lease> {
+    database.submit(&StepOf::<Deliver>::from(step)).await.unwrap().output
+}
+
+async fn lease(database: &Plimsoll, id: ActionId) -> Lease {
+    let mut leases = Vec::new();
+    until("the action is due", async || {
+        leases = step(database, Step::Lease(vec![id])).await;
+        !leases.is_empty()
+    })
+    .await;
+    leases.remove(0)
+}
+
+async fn report(database: &Plimsoll, lease: &Lease, result: Result<String, ActionError>) {
+    step(database, Step::Finish(lease.report::<Deliver>(result))).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_way_in_which_an_attempt_ends_gives_one_result() {
+    let database = open().await;
+    let calls = work(&database);
+    for (how, attempts, expected) in [
+        ("fine", 1, "Ok(\"attempt 1"),
+        ("flaky", 3, "Ok(\"attempt 3"),
+        ("declined", 1, "Err(Refused(\"no funds"),
+        ("down", 3, "Err(Unknown(\"€€"),
+        ("panics", 3, "Err(Unknown(\"panicked: on purpose"),
+        ("hangs", 3, "Err(Unknown(\"timed out after 200ms"),
+        ("large", 1, "Err(Unknown(\"the output cannot be stored"),
+    ] {
+        let id = enqueue(&database, how).await;
+        let found = format!("{:?}", result(&database, how).await);
+        assert!(found.starts_with(expected) && found.len() < 1_100, "{how}: {found:.99}");
+        let made = std::mem::take(&mut *calls.lock().unwrap());
+        assert_eq!(made, vec![(how.to_owned(), id.to_string()); attempts]);
+    }
+    let left = database.scan(KeyRange::prefix("~plimsoll.actions".into()), 9).await;
+    assert_eq!(left.unwrap(), []);
+    database.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn aborted_cancelled_and_future_actions_do_not_run() {
+    let database = open().await;
+    database.submit(&order("aborts")).await.unwrap_err();
+    database.dry_run(&order("dry")).await.unwrap().outcome.unwrap();
+    let (future, cancelled) = (
+        enqueue(&database, "future").await,
+        enqueue(&database, "cancelled").await,
+    );
+    assert!(database.submit(&revoke(cancelled)).await.unwrap().output);
+    assert!(!database.submit(&revoke(cancelled)).await.unwrap().output);
+    assert!(step(&database, Step::Lease(vec![future, cancelled])).await.is_empty());
+    let calls = work(&database);
+    enqueue(&database, "soon").await;
+    result(&database, "soon").await.unwrap();
+    assert!(calls.lock().unwrap().iter().all(|(how, _)| how == "soon"));
+    assert_eq!(all(&database, ACTIONS).await.len(), 1);
+    database.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_success_wins_and_an_outdated_failure_is_ignored() {
+    let database = open().await;
+    let id = enqueue(&database, "raced").await;
+    let first = lease(&database, id).await;
+    assert!(!database.submit(&revoke(id)).await.unwrap().output);
+    report(&database, &first, Err("timed out".into())).await;
+    let second = lease(&database, id).await;
+    report(&database, &first, Err(ActionError::Fail("late".into()))).await;
+    assert!(pending(&database, id).await.is_leased);
+    report(&database, &first, Ok("first".into())).await;
+    report(&database, &second, Ok("second".into())).await;
+    assert_eq!(result(&database, "raced").await.unwrap(), "first");
+    database.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_outcome_is_unknown_if_the_worker_of_the_last_attempt_is_lost() {
+    let database = open().await;
+    let id = enqueue(&database, "lost").await;
+    for _ in 1..Deliver::ATTEMPTS {
+        report(&database, &lease(&database, id).await, Err("reset".into())).await;
+    }
+    lease(&database, id).await;
+    let calls = work(&database);
+    let expected = Failed::Unknown("the worker of attempt 3 has not reported".into());
+    assert_eq!(result(&database, "lost").await, Err(expected));
+    assert_eq!(*calls.lock().unwrap(), []);
+    database.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_result_outlasts_an_abort_of_then() {
+    let database = open().await;
+    database.submit(&CLOSED.putting((), &true).unwrap()).await.unwrap();
+    let (calls, id) = (work(&database), enqueue(&database, "kept").await);
+    until("`then` fails as a job", async || {
+        all(&database, FAILURES).await.len() == 1
+    })
+    .await;
+    let job: JobId = all(&database, FAILURES).await[0].0;
+    assert_eq!(job.to_string(), id.to_string());
+    database.submit(&CLOSED.putting((), &false).unwrap()).await.unwrap();
+    database.submit(&Administer::Retry(vec![job])).await.unwrap();
+    assert_eq!(result(&database, "kept").await.unwrap(), "attempt 1");
+    assert_eq!(calls.lock().unwrap().len(), 1);
+    database.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_argument_that_the_worker_lacks_makes_the_action_wait_unless_it_is_unset() {
+    let database = open().await;
+    let (calls, express) = (work(&database), enqueue(&database, "express").await);
+    enqueue(&database, "unset").await;
+    result(&database, "unset").await.unwrap();
+    let is_failing = async || plimsoll_core::internal::actions::is_failing(&pending(&database, express).await);
+    until("it has had more leases than it has attempts", is_failing).await;
+    let error = pending(&database, express).await.error.unwrap();
+    assert!(error.contains("express"), "{error}");
+    assert!(calls.lock().unwrap().iter().all(|(how, _)| how == "unset"));
+    database.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mistakes_are_refused_with_their_cause() {
+    let (database, bare) = (open().await, builder().open().await.unwrap());
+    let error = database.submit(&order("x".repeat(70_000))).await.unwrap_err();
+    assert!(error.to_string().contains("the arguments of action deliver"), "{error}");
+    let error = database.submit(&declared()).await.unwrap_err();
+    assert!(error.to_string().contains("only an open transaction"), "{error}");
+    let twice = builder().action::<Deliver>().action::<later::Deliver>().open().await;
+    assert!(twice.unwrap_err().to_string().contains("action deliver is already"));
+
+    let worker = |database: &Plimsoll| database.worker(Calls::default()).action::<Deliver>();
+    assert_eq!(database.worker(()).run().await, Err(WorkerError::NoActions));
+    assert_eq!(worker(&database).at_once(0).run().await, Err(WorkerError::AtOnce(0)));
+    assert_eq!(worker(&bare).run().await, Err(WorkerError::NotRegistered("deliver")));
+    let idle = tokio::spawn(worker(&database).run());
+    enqueue(&database, "fine").await;
+    result(&database, "fine").await.unwrap();
+    bare.shutdown().await;
+    database.shutdown().await;
+    assert_eq!(idle.await.unwrap(), Ok(()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn callers_and_workers_need_the_scopes_that_the_guide_names() {
+    let database = open().await;
+    let limited = |keys: &str, thunks: &str| {
+        let mut client: plimsoll::role::Client = "ann".parse().unwrap();
+        (client.scope.keys, client.scope.thunks) = (vec![keys.into()], vec![thunks.into()]);
+        database.limited_to(client)
+    };
+    limited("results", "order").submit(&order("denied")).await.unwrap_err();
+    enqueue(&limited("~plimsoll.actions", "order"), "scoped").await;
+    for denied in [limited("results", "plimsoll.action."), limited("~plimsoll.", "order")] {
+        let ended = denied.worker(Calls::default()).action::<Deliver>().run().await;
+        assert!(matches!(ended, Err(WorkerError::Denied(_))), "{ended:?}");
+    }
+    work(&limited("~plimsoll.", "plimsoll.action.deliver"));
+    result(&database, "scoped").await.unwrap();
+    database.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_action_is_leased_during_an_import() {
+    let database = open().await;
+    let id = enqueue(&database, "imported").await;
+    let mark = |marker| Administer::Load(vec![(plimsoll::thunk::Restoring::UNFINISHED.into(), marker)]);
+    database.submit(&mark(Some("an import".into()))).await.unwrap();
+    let refused = database.submit(&StepOf::<Deliver>::from(Step::Lease(vec![id]))).await;
+    assert!(refused.unwrap_err().to_string().contains("actions wait"));
+    database.submit(&mark(None)).await.unwrap();
+    lease(&database, id).await;
+    database.shutdown().await;
+}

@@ -5,6 +5,7 @@
 //! - [`reads`]: read modes, query functions, live queries and cursors
 //! - [`scheduling`]: transactions that run later, or again and again
 //! - [`actions`]: payments, mails and other effects that follow a commit
+//! - [`feeds`]: keeping a copy of a table in another system
 //! - [`errors`]: what each error means, and what to do about it
 //! - [`groups`]: sharding, its guarantees and its costs
 //!
@@ -56,6 +57,7 @@ page! {
     reads "../docs/guide/reads.md"
     scheduling "../docs/guide/scheduling.md"
     actions "../docs/guide/actions.md"
+    feeds "../docs/guide/feeds.md"
     errors "../docs/guide/errors.md"
     groups "../docs/guide/groups.md"
 }

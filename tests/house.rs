@@ -25,6 +25,7 @@ const FLOORS: &[&[&str]] = &[
         "table",
         "schedule",
         "action",
+        "feed",
         "groups",
         "handoff",
     ],

@@ -25,6 +25,7 @@ pub mod builds;
 pub mod client;
 pub mod cold;
 pub mod engine;
+pub mod feeds;
 pub mod figures;
 pub mod groups;
 pub mod handle;
@@ -45,6 +46,7 @@ pub use crate::thunk::administer::Administer;
 pub use crate::thunk::job::MAINTENANCE_PREFIX;
 pub use crate::thunk::protected::is_protected;
 pub use crate::thunk::restore::{Erase, FENCED};
+pub use feeds::feeds;
 
 /// Makes this thread encode rows and keep indexes by the general code alone, until the result is
 /// dropped. No result may depend on that.

@@ -21,6 +21,7 @@ pub mod lattice;
 pub mod quorum;
 // -- floor 2: transactions
 pub mod action;
+mod feed;
 pub mod groups;
 pub mod handoff;
 mod record;

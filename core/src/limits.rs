@@ -391,6 +391,19 @@ pub const CONTRIBUTIONS_KEPT_FOR: Duration = Duration::from_secs(30);
 
 const _: () = assert!(APPEND_BYTES_MAX + CONTRIBUTION_BYTES_MAX < FRAME_BYTES_MAX);
 
+/// Feeds of one table that have had a consumer within [`FEED_ABSENCE_MAX`]. Beyond: a further one is
+/// refused.
+pub const FEEDS_OF_TABLE_MAX: usize = 16;
+
+/// Rows in one batch of a feed. A batch of large rows ends after about half a mebibyte.
+pub const FEED_BATCH_ROWS_MAX: usize = 1_000;
+
+/// For how long a feed collects changes without a consumer. Beyond: it drops them, and starts over.
+pub const FEED_ABSENCE_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
+
+/// Deletions that a feed collects in one group without a consumer. Beyond: it starts over too.
+pub const FEED_DELETIONS_MAX: u64 = 20_000_000;
+
 /// Bytes of the encoded thunk of a scheduled transaction. Beyond that, scheduling it fails.
 pub const JOB_ARGUMENTS_BYTES_MAX: usize = VALUE_BYTES_MAX / 4;
 

@@ -31,6 +31,7 @@ mod connections;
 mod data;
 mod dry_run;
 mod exact;
+mod feeds;
 mod figures;
 mod flight;
 mod health;
@@ -219,6 +220,8 @@ fn routes(api: Api, access: Access) -> Router {
     let writing = Router::new()
         .route("/v1/batch", post(batch::answer))
         .route("/v1/call/{thunk}", post(call::answer))
+        .route("/v1/feeds/{name}/acknowledge", post(feeds::acknowledge))
+        .route("/v1/feeds/{name}/next", post(feeds::next))
         .route("/v1/ids", post(call::new_id))
         .route("/v1/kv/", put(data::put).delete(data::delete))
         .route("/v1/kv/{*key}", put(data::put).delete(data::delete))

@@ -9,7 +9,9 @@ use plimsoll::protocol::{Query, ReadMode, Refusal, Scan};
 use plimsoll::runtime::ReadError;
 use plimsoll::table::catalog::TABLES;
 use plimsoll::table::{KeyType, name_in, range_of};
+use plimsoll::thunk::Registry;
 use plimsoll_core::internal::annex_at;
+use plimsoll_core::internal::feeds::{FeedName, key_type_of};
 use plimsoll_core::internal::reads::key_prefix;
 use serde_json::{Value as Json, json};
 
@@ -31,6 +33,11 @@ impl Typed {
                 .map(|(name, table)| (name, table.key_description))
                 .collect(),
         )
+    }
+
+    /// Knows the table of a feed, whose consumer need not be allowed to read the catalog.
+    pub(crate) fn of_feed(registry: &Registry, name: &FeedName) -> Self {
+        Self([(name.table.clone(), key_type_of(registry, name))].into())
     }
 
     /// The `table`, `key` and `value` of a row, and when it `expires` if it does. What is not known of

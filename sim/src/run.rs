@@ -227,6 +227,9 @@ pub(crate) fn world(
     if features.has_live_queries(seed) {
         world.add_subscriber(seed.stream("subscriber"));
     }
+    if features.has_feed(seed) {
+        world.add_consumer(crate::world::consumer::OWN_TABLE, seed.stream("consumer"));
+    }
     Ok(world)
 }
 

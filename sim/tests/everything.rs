@@ -39,6 +39,7 @@ impl Draw {
             is_compiled_separately: deploys && is_separate,
             deploys_freely: deploys && random.chance(0.5),
             is_cold: random.chance(0.4),
+            fed_table: ["orders", "ledger"].get(random.below(3) as usize).copied(),
             ..KitFeatures::default()
         };
         Self {
@@ -160,7 +161,14 @@ fn all_features_hold_together() {
 fn all_features_hold_together_in_many_seeds() {
     let seeds = some_of(1..301);
     let counts = sweep(seeds.clone().map(Draw::of));
-    for kind in ["switch", "live-result", "disk-rot", "membership-change", "move"] {
+    for kind in [
+        "switch",
+        "live-result",
+        "feed-batch",
+        "disk-rot",
+        "membership-change",
+        "move",
+    ] {
         assert!(seeds.end < 100 || counts.contains_key(kind), "{kind} never happened");
     }
 }

@@ -36,6 +36,7 @@ mod time;
 
 pub use handle::actions::{ActionWorker, WorkerError};
 pub use handle::catalog::{IndexCheck, TableError};
+pub use handle::consume::{FeedBatch, FeedConsumer, FeedError};
 pub use handle::database::{Committed, Plimsoll, Rows};
 pub use handle::dry_run::DryRun;
 pub use handle::error::{

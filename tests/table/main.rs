@@ -12,6 +12,7 @@ mod conversions;
 mod derived;
 mod evolution;
 mod expiry;
+mod feeds;
 mod golden;
 mod index;
 mod laws;

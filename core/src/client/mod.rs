@@ -3,6 +3,7 @@
 //! Whatever can be found wrong with a transaction is refused before it is submitted, with a message
 //! that says what to do.
 
+pub(crate) mod consumer;
 pub mod failover;
 pub(crate) mod interest;
 pub(crate) mod live;

@@ -50,6 +50,13 @@ impl SerialExecutor<DiskVersions> {
                 rest = rest.beyond(&last, Direction::Forward);
             }
         };
+        if !self.feeds.is_empty() {
+            let dropped = self.feeds.rehearse(&self.versions, computed.written());
+            dropped
+                .iter()
+                .filter(|range| self.versions.deletes_each(range))
+                .for_each(scan);
+        }
         let mut may_move_fence = false;
         for (key, value) in computed.writes() {
             may_move_fence |= restore::may_move_fence(key);

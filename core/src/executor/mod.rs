@@ -11,6 +11,7 @@ mod chunk;
 mod digest;
 mod durable;
 mod exchange;
+mod feeds;
 mod journal;
 mod leases;
 mod map;

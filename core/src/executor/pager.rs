@@ -7,6 +7,7 @@
 
 use super::serial::Answer;
 use crate::codec::is_expired_row;
+use crate::feed::keys::readable;
 use crate::groups::Values;
 use crate::key::{Key, KeyRange};
 use crate::limits::{CONTRIBUTION_BYTES_MAX, ENTRY_BYTES, FRAME_BYTES_MAX, QUERY_PARTS_MAX, VALUE_BYTES_MAX};
@@ -162,7 +163,7 @@ impl Pager {
 
     /// Reads a range into `entries`. Returns whether all of it has fitted.
     fn read_range(&mut self, view: &impl View, scan: &Scan, entries: &mut Vec<(Key, Versioned)>) -> bool {
-        let (mut rest, mut has_more) = (scan.range.of_users(), true);
+        let (mut rest, mut has_more) = (readable(&scan.range), true);
         // A look-up of one key uses the filters of the sorted runs, which a scan cannot.
         if let Some(key) = rest.sole_key().filter(|_| scan.limit > 0 && !self.is_full()) {
             let found = view

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::checkpoint::Checkpoint;
 use super::digest::DigestFold;
+use super::feeds::Feeds;
 use super::leases::{Lease, Leases};
 use super::outcomes::{Ledger, Outcomes};
 use super::recent::Recent;
@@ -35,6 +36,7 @@ pub struct SerialExecutor<V> {
     /// The last record evaluated. A batch that is handed out again after a stop begins above it.
     pub(super) last: Timestamp,
     pub(super) leases: Leases,
+    pub(super) feeds: Feeds,
     /// The last changes, if a watch asks for them. A watch changes this state when it asks, while
     /// others read the versions.
     recent: Mutex<Recent>,
@@ -151,6 +153,7 @@ impl<V: Versions> SerialExecutor<V> {
             digest,
             last,
             leases: Leases::default(),
+            feeds: Feeds::default(),
             recent: Mutex::default(),
             schedule_changes: 0,
             active: None,
@@ -169,6 +172,7 @@ impl<V: Versions> SerialExecutor<V> {
             }
         }
         self.look_for_fence();
+        self.feeds = Feeds::stored_in(&self.versions, self.applied());
     }
 
     /// The state at the evaluated bound.

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::feeds::Written;
 use super::journal::Journal;
 use super::outcomes::Outcomes;
 use super::serial::SerialExecutor;
@@ -129,6 +130,8 @@ pub struct Computed {
     cancels: Option<TransactionId>,
     /// The bytes that were touched.
     cost: u64,
+    /// Whether the record maintains tables.
+    is_maintenance: bool,
 }
 
 impl Computed {
@@ -146,6 +149,14 @@ impl Computed {
     /// The writes of the record.
     pub(super) fn writes(&self) -> &BTreeMap<Key, Option<Value>> {
         &self.writes
+    }
+
+    pub(super) fn written(&self) -> Written<'_> {
+        Written {
+            at: self.settlement.record,
+            writes: &self.writes,
+            is_maintenance: self.is_maintenance,
+        }
     }
 
     /// The number of bytes in the writes and the outcome.
@@ -173,6 +184,7 @@ impl Computed {
             first_of: None,
             cancels: None,
             cost: 0,
+            is_maintenance: false,
         }
     }
 
@@ -225,6 +237,7 @@ impl Computed {
             writes: effects.writes,
             first_of: takes_id.then(|| header.content()),
             cost: effects.cost,
+            is_maintenance: header.is_maintenance(),
             ..Self::settled(at, header.transaction.id, (at, effects.outcome))
         }
     }
@@ -328,6 +341,7 @@ impl<V: Versions> SerialExecutor<V> {
             first_of,
             cancels,
             cost,
+            is_maintenance,
         } = computed;
         let at = settlement.record;
         assert!(self.last < at, "{at} is applied after {}", self.last);
@@ -343,7 +357,19 @@ impl<V: Versions> SerialExecutor<V> {
             self.cancel(target, at, settlement.id);
         }
         self.digest.fold(&settlement, &writes);
-        if writes.last_key_value().is_some_and(|(last, _)| last.is_system()) {
+        let has_orders = writes.last_key_value().is_some_and(|(last, _)| last.is_system());
+        if has_orders || !self.feeds.is_empty() {
+            let writes = &writes;
+            self.feeds.apply(
+                &mut self.versions,
+                Written {
+                    at,
+                    writes,
+                    is_maintenance,
+                },
+            );
+        }
+        if has_orders {
             for (key, value) in writes.iter().rev().take_while(|(key, _)| key.is_system()) {
                 value.iter().for_each(|value| self.obey(at, key, value));
             }

@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128};
 use super::rule::{BUCKETS, Leading, Rule, Target, Widths};
 use super::set::GroupSet;
 use crate::codec;
+use crate::feed::keys::is_of_markers;
 use crate::id::GroupId;
 use crate::key::{Key, KeyRange, SYSTEM_PREFIX, Value};
 use crate::limits::{GROUPS_MAX, MEMBERS_MAX};
@@ -191,6 +192,14 @@ impl GroupMap {
             .fold(GroupSet::default(), GroupSet::and)
     }
 
+    /// The same for a client's read, which may also scan the markers of a feed.
+    pub(crate) fn scanned_by(&self, range: &KeyRange) -> GroupSet {
+        match is_of_markers(range) {
+            true => GroupSet::default().with(self.owner(range.start())),
+            false => self.owners(range),
+        }
+    }
+
     /// The groups over which the rule for `key` spreads its keys.
     pub(crate) fn owners_beside(&self, key: &Key) -> GroupSet {
         self.from(key)[0].owners.with(self.owner(key))
@@ -255,7 +264,7 @@ impl GroupMap {
         query
             .ranges
             .iter()
-            .map(|scan| self.owners(&scan.range))
+            .map(|scan| self.scanned_by(&scan.range))
             .fold(of_keys, GroupSet::and)
     }
 

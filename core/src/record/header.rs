@@ -61,6 +61,12 @@ impl<'a> Header<'a> {
         })
     }
 
+    /// Whether it declares, builds or migrates tables.
+    #[inline]
+    pub(crate) fn is_maintenance(&self) -> bool {
+        self.call.kind == Kind::Switch || self.call.thunk.name.starts_with(MAINTENANCE_PREFIX)
+    }
+
     /// Whether it has to wait for the end of a restore. A restore declares its tables.
     pub(crate) fn is_fenced_out(&self) -> bool {
         let (call, footprint) = (&self.call, &self.transaction.footprint);

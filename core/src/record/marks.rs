@@ -15,7 +15,8 @@ const MARK: [u8; 3] = [0xff; 3];
 /// What such a mark holds if it names no build.
 const NO_BUILD: Build = Build([0; BUILD_BYTES]);
 
-const PREFIX: [u8; 3] = [SYSTEM_PREFIX[0], SYSTEM_PREFIX[1], b'@'];
+/// What the keys begin with that name their group. A tag and the number of the group follow.
+pub(crate) const PREFIX: [u8; 3] = [SYSTEM_PREFIX[0], SYSTEM_PREFIX[1], b'@'];
 const COPY: u8 = b'c';
 
 /// What the marks of claims begin with. The number of the group follows.

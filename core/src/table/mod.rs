@@ -73,6 +73,7 @@ mod definition;
 pub(crate) mod deletion;
 mod entries;
 mod evolution;
+pub(crate) mod feed;
 pub mod index;
 pub mod key;
 pub(crate) mod key_scan;
@@ -93,6 +94,7 @@ pub(crate) mod writing;
 
 pub use cursor::{Cursor, InvalidCursor, Page};
 pub use definition::{Definition, Migration};
+pub use feed::{Feed, FeedMark, InvalidFeedMark};
 pub use index::{Index, IndexEntries, IndexedTable, Indexes, Indexing, Taken};
 pub use key::{KeyError, TableKey};
 #[doc(hidden)]

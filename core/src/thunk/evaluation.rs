@@ -445,6 +445,11 @@ impl<'a> Evaluation<'a> {
         self.view.view.has_groups()
     }
 
+    /// The group that owns `key`, if there are groups.
+    pub(crate) fn owner(&self, key: &Key) -> Option<GroupId> {
+        self.view.view.owner(key)
+    }
+
     pub(crate) fn announce(&self, keys: &[Key]) {
         self.view.view.announce(keys);
     }

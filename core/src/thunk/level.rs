@@ -68,6 +68,9 @@ impl Level {
     /// Sorted runs of several files, and files with paged indexes.
     pub(crate) const DIVIDED_RUNS: Self = Self(5);
 
+    /// Feeds of changes.
+    pub(crate) const FEEDS: Self = Self(5);
+
     /// Calls with declared keys whose home follows from their id.
     pub(crate) const HOMES_BY_ID: Self = Self(5);
 

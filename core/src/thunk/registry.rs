@@ -33,6 +33,7 @@ use super::twice;
 use super::unwind::catch;
 use super::{Evaluation, Level, Order, Reserve, Resolve, RunFailed, Thunk, View, Wrapped, register_builtins};
 use crate::codec::{self, DecodeError, Dialect};
+use crate::feed::Advance;
 use crate::key::{Key, Value};
 use crate::limits::{THUNK_NAME_BYTES_MAX, THUNKS_MAX};
 use crate::record::{Header, Kind, Rules, Submitted};
@@ -63,6 +64,8 @@ pub struct Registry {
     tables: Vec<Arc<dyn Maintenance>>,
     /// The indexes that were registered like tables, each with the table that maintains it.
     index_owners: BTreeMap<&'static str, &'static str>,
+    /// The registered feeds, each with the name of its table and the description of that one's keys.
+    pub(crate) feeds: BTreeMap<&'static str, (&'static str, Vec<u8>)>,
     build: Option<Build>,
     shared_indexes: Option<super::evaluation::SharedIndexes>,
 }
@@ -108,6 +111,9 @@ pub enum RegistryError {
     /// An action of this name is registered already.
     #[error("action {0} is already registered; rename one of the two")]
     ActionTwice(&'static str),
+    /// A feed of this name is registered already.
+    #[error("feed {0} is already registered; rename one of the two")]
+    FeedTwice(&'static str),
 }
 
 /// No such thunk is registered.
@@ -278,6 +284,8 @@ impl Registry {
         if level < Level::DELETE_LATER {
             self.thunks.shift_remove(&ThunkId::of::<DeleteLater>());
         }
+        self.thunks
+            .retain(|thunk, _| level >= Level::FEEDS || !Advance::is(thunk));
         for higher in level.above() {
             self.thunks.shift_remove(&higher.thunk());
         }
@@ -336,12 +344,10 @@ impl Registry {
     fn checked_footprint(&self, thunk: &ThunkId, arguments: &Value) -> Result<Footprint, FootprintError> {
         let footprint = self.own_footprint(thunk, arguments)?;
         match footprint.system_key() {
-            Some(key) if *thunk != ThunkId::of::<Reserve>() && !Order::is_given_by(thunk) => {
-                Err(FootprintError::System {
-                    thunk: thunk.clone(),
-                    key: key.clone(),
-                })
-            }
+            Some(key) if !declares_system_keys(thunk) => Err(FootprintError::System {
+                thunk: thunk.clone(),
+                key: key.clone(),
+            }),
             _ => Ok(footprint),
         }
     }
@@ -355,7 +361,7 @@ impl Registry {
     ) -> Result<Footprint, FootprintError> {
         let is_own = || {
             let is_wrapper = Kind::of(thunk).is_wrapper();
-            is_wrapper || Resolve::is(thunk) || *thunk == ThunkId::of::<Reserve>() || Order::is_given_by(thunk)
+            is_wrapper || Resolve::is(thunk) || declares_system_keys(thunk)
         };
         if thunk.name.starts_with(RESERVED_PREFIX) && is_own() {
             return Err(FootprintError::NotGuardable { thunk: thunk.clone() });
@@ -619,6 +625,10 @@ impl Hasher for NameHasher {
     fn finish(&self) -> u64 {
         self.0
     }
+}
+
+fn declares_system_keys(thunk: &ThunkId) -> bool {
+    *thunk == ThunkId::of::<Reserve>() || Order::is_given_by(thunk) || Advance::is(thunk)
 }
 
 fn check_name(name: &str) -> Result<(), RegistryError> {

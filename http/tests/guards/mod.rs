@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join_all};
 use plimsoll::Plimsoll;
 use plimsoll::role::Client;
+use plimsoll::table::{Feed, Table};
 use plimsoll::thunk::{Put, Registry};
 use plimsoll_core::internal::handle::Handle;
 use plimsoll_http::{Access, Tokens};
@@ -18,7 +19,7 @@ use super::Service;
 use super::loopback::{Cluster, PATIENCE};
 use ways::{Entry, Path, Way};
 
-const ROWS: [(Path, Entry); 18] = [
+const ROWS: [(Path, Entry); 21] = [
     (Path::Direct, Entry::Query),
     (Path::Direct, Entry::Action),
     (Path::Embedded, Entry::Query),
@@ -26,17 +27,20 @@ const ROWS: [(Path, Entry); 18] = [
     (Path::Embedded, Entry::DryRun),
     (Path::Embedded, Entry::Call),
     (Path::Embedded, Entry::Watch),
+    (Path::Embedded, Entry::Feed),
     (Path::Quic, Entry::Query),
     (Path::Quic, Entry::Live),
     (Path::Quic, Entry::DryRun),
     (Path::Quic, Entry::Call),
     (Path::Quic, Entry::Watch),
+    (Path::Quic, Entry::Feed),
     (Path::Http, Entry::Query),
     (Path::Http, Entry::Live),
     (Path::Http, Entry::LiveList),
     (Path::Http, Entry::DryRun),
     (Path::Http, Entry::Call),
     (Path::Http, Entry::Watch),
+    (Path::Http, Entry::Feed),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +58,7 @@ fn applies(guard: Guard, (path, entry): (Path, Entry)) -> bool {
     use Guard::*;
     match (guard, path, entry) {
         // It runs no function.
-        (Panics | Recurses | ReturnsTooMuch | NeverReturns, _, Entry::Watch) => false,
+        (Panics | Recurses | ReturnsTooMuch | NeverReturns, _, Entry::Watch | Entry::Feed) => false,
         // It runs on its worker's runtime. `tests/table/actions.rs` has its scopes and its timeout,
         // and `cli/tests/actions/` its deploys.
         (_, _, Entry::Action) => matches!(guard, Panics | ReturnsTooMuch),
@@ -120,8 +124,13 @@ fn act(
     }
 }
 
+const OPEN: Table<u8, String> = Table::new("open/rows");
+const CLOSED: Table<u8, String> = Table::new("closed/rows");
+
 fn registry(release: &str) -> Registry {
     let mut all = Registry::with_builtins();
+    all.feed(Feed::new("open", OPEN)).unwrap();
+    all.feed(Feed::new("closed", CLOSED)).unwrap();
     match release {
         "first" => all.query::<first::Ask>().unwrap().register::<first::Tell>().unwrap(),
         _ => all.query::<second::Ask>().unwrap().register::<second::Tell>().unwrap(),
@@ -159,7 +168,9 @@ async fn start(cluster: &Cluster, node: u32, release: &str) -> Result<Plimsoll, 
 
 impl Site {
     async fn put(&self, key: &str, value: &str) {
-        let entries = vec![(key.into(), value.into())];
+        let table = if key.starts_with("open") { OPEN } else { CLOSED };
+        let row = (table.key(0), table.encode_value(&value.to_owned()).unwrap());
+        let entries = vec![(key.into(), value.into()), row];
         let put = Put { entries };
         self.embedded.submit(&put).await.unwrap();
         self.service.database.submit(&put).await.unwrap();
@@ -259,7 +270,10 @@ async fn meets_a_deploy(site: &Site, nodes: &mut Vec<Plimsoll>) {
         loop {
             match way.next().await {
                 Ok(text) if text.contains("deployed") => {
-                    return assert!(row.1 == Entry::Watch || text.contains("second"), "{row:?}: {text}");
+                    return assert!(
+                        matches!(row.1, Entry::Watch | Entry::Feed) || text.contains("second"),
+                        "{row:?}: {text}"
+                    );
                 }
                 // Over HTTP a busy node may ask its clients to come again, which they do.
                 Err(error) if row.0 == Path::Http && error.contains("503") => {

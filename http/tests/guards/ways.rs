@@ -8,12 +8,13 @@ use plimsoll::key::KeyRange;
 use plimsoll::net::{Caller, Credentials};
 use plimsoll::role::Client;
 use plimsoll::runtime::{Live, Watch};
+use plimsoll::table::Feed;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::TcpStream;
 
 use super::first::{ask, tell};
-use super::{PATIENCE, Site, registry};
+use super::{CLOSED, OPEN, PATIENCE, Site, registry};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Path {
@@ -35,6 +36,7 @@ pub(super) enum Entry {
     DryRun,
     Call,
     Watch,
+    Feed,
 }
 
 pub(super) struct Way<'a> {
@@ -121,6 +123,11 @@ impl<'a> Way<'a> {
                 };
                 Ok(live.next().await.map_err(text)?.output)
             }
+            Entry::Feed => {
+                let feed = Feed::new("copy", if self.how == "open" { OPEN } else { CLOSED });
+                let mut consumer = database.consume(feed, None).await.map_err(text)?;
+                Ok(format!("{:?}", consumer.next().await.map_err(text)?.rows))
+            }
             Entry::Watch => {
                 let range = KeyRange::prefix(format!("{}/", self.how).as_str().into());
                 let watch = self.watch.get_or_insert_with(|| database.watch(range));
@@ -143,7 +150,7 @@ impl<'a> Way<'a> {
                 && json != json!({})
             {
                 self.events = line.starts_with("data:").then_some(lines);
-                let result = json.get("output").or(json.get("changes"));
+                let result = json.get("output").or(json.get("changes")).or(json.get("batch"));
                 return result.map(text).ok_or(format!("{status} {json}"));
             }
         }
@@ -162,6 +169,10 @@ impl<'a> Way<'a> {
             Entry::LiveList => ("POST /v1/live".to_owned(), list.to_string()),
             Entry::DryRun => ("POST /v1/dry-run/call/tell".to_owned(), arguments.to_string()),
             Entry::Call => ("POST /v1/call/tell".to_owned(), arguments.to_string()),
+            Entry::Feed => (
+                format!("POST /v1/feeds/{}/next", self.how),
+                json!({ "mark": null }).to_string(),
+            ),
             Entry::Watch => (format!("GET /v1/watch?prefix={}/", self.how), String::new()),
         };
         let (name, length) = (&self.client.name, body.len());

@@ -16,6 +16,8 @@ use crate::world::rot::Spread;
 pub struct KitFeatures {
     /// A client keeps live queries over the keys `live/0` to `live/b`, which the workload should write.
     pub has_live_queries: bool,
+    /// A consumer keeps a copy of this table through a feed.
+    pub fed_table: Option<&'static str>,
     /// The stores are damaged again and again.
     pub damage: Option<Spread>,
     /// Nodes compile some releases themselves, so that each has a build of its own. With groups,

@@ -221,6 +221,9 @@ impl Kit {
         if let Some(spread) = self.features.damage {
             world.let_rot(spread, Seed(seed).stream("rot"));
         }
+        if let Some(table) = self.features.fed_table {
+            world.add_consumer(table, Seed(seed).stream("consumer"));
+        }
         let queries =
             (self.features.has_live_queries).then(|| world.add_reading_subscriber(Seed(seed).stream("subscriber")));
         let mut random = Seed(seed).stream("kit.poison");

@@ -111,6 +111,10 @@ impl Features {
         self == Self::Drawn && seed.stream("swarm.cold").chance(0.3)
     }
 
+    pub(super) fn has_feed(self, seed: Seed) -> bool {
+        self == Self::Drawn && !self.has_old_records(seed) && seed.stream("swarm.feed").chance(0.3)
+    }
+
     pub(super) fn has_live_queries(self, seed: Seed) -> bool {
         self == Self::Drawn && seed.stream("swarm.live").chance(LIVE_QUERIES)
     }

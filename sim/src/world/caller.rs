@@ -36,6 +36,8 @@ pub(super) enum Caller {
     Upkeep(u64),
     /// The client with live queries, and whether the call is a watch that waits for a change.
     Subscriber { call: u64, waits: bool },
+    /// The consumer of a feed, and the number of its call.
+    Consumer(u64),
 }
 
 impl driver::Caller for Caller {
@@ -44,7 +46,7 @@ impl driver::Caller for Caller {
     }
 
     fn may_be_relayed(&self) -> bool {
-        matches!(self, Self::Client { .. } | Self::Subscriber { .. })
+        matches!(self, Self::Client { .. } | Self::Subscriber { .. } | Self::Consumer(_))
     }
 
     fn sift(&self, found: &mut Changes) -> bool {

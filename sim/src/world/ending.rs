@@ -44,6 +44,7 @@ impl<C: Clients> World<C> {
                 .subscriber
                 .as_ref()
                 .is_none_or(|subscriber| subscriber.is_current_at(bound))
+            && self.feed_copy.as_ref().is_none_or(|copy| copy.is_current_at(bound))
             && bounds.iter().all(|evaluated| *evaluated >= bound)
             && !self.hosts.iter().any(|host| host.is_counted_on() && host.is_changing())
         {
@@ -111,6 +112,11 @@ impl<C: Clients> World<C> {
             && !subscriber.is_current_at(bound)
         {
             awaited.push("a live query is not current".to_owned());
+        }
+        if let (Phase::Settle(bound), Some(copy)) = (self.phase, &self.feed_copy)
+            && !copy.is_current_at(bound)
+        {
+            awaited.push("the copy that a feed keeps differs from its table".to_owned());
         }
         for machine in self.rot.iter().flat_map(|rot| &rot.damaged) {
             awaited.push(format!(

@@ -11,6 +11,7 @@
 //! transit to a node carry the incarnation for which they were meant. Frames do not.
 
 mod caller;
+pub(crate) mod consumer;
 mod crash;
 mod deploys;
 mod durability;
@@ -32,6 +33,7 @@ mod relays;
 mod requests;
 pub(crate) mod rot;
 mod section;
+mod site;
 pub(crate) mod stalls;
 mod storage;
 mod stranger;
@@ -53,6 +55,7 @@ use plimsoll::thunk::{Level, Registry};
 use plimsoll::thunk::{Thunk as _, is_submitted_by_nodes};
 use plimsoll::time::Hlc;
 use plimsoll::transaction::Transaction;
+use plimsoll_core::internal::feeds::Advance;
 use plimsoll_core::internal::{Administer, MAINTENANCE_PREFIX};
 use plimsoll_workload::check::WatermarkSample;
 use plimsoll_workload::random::Seed;
@@ -121,6 +124,7 @@ pub struct World<C> {
     operator: Option<deploys::Operator>,
     rot: Option<rot::Rot>,
     subscriber: Option<subscriber::Subscriber>,
+    feed_copy: Option<consumer::FeedCopy>,
     /// Whether nodes declare their tables and wake failed jobs.
     keeps_up: bool,
     reads: reads::Reads,
@@ -140,10 +144,12 @@ enum Phase {
     Settled(Hlc),
 }
 
-/// Whether nodes submit such a transaction themselves: for jobs, tables or a switch.
+/// Whether no client of the workload submits such a transaction: it is for jobs, tables, a feed or a switch.
 pub(crate) fn is_of_nodes(transaction: &Transaction) -> bool {
     let name = transaction.submitted_thunk().name;
-    is_submitted_by_nodes(transaction) || name.starts_with(MAINTENANCE_PREFIX) || name == Administer::NAME
+    is_submitted_by_nodes(transaction)
+        || name.starts_with(MAINTENANCE_PREFIX)
+        || [Administer::NAME, Advance::NAME].contains(&&*name)
 }
 
 impl<C: Clients> World<C> {
@@ -213,6 +219,7 @@ impl<C: Clients> World<C> {
             operator: None,
             rot: None,
             subscriber: None,
+            feed_copy: None,
             keeps_up: false,
             reads: reads::Reads::new(scenario, seed),
             stalls: stalls::StallMonitor::new(scenario),
@@ -469,6 +476,7 @@ impl<C: Clients> World<C> {
                 self.operate(time_us);
                 self.spread_rot(time_us);
                 self.step_subscriber(time_us);
+                self.step_consumer(time_us);
                 if self.keeps_up && self.phase == Phase::Load {
                     for host in &mut self.hosts {
                         host.keep_up(time_us, &mut self.outside);

@@ -50,6 +50,7 @@ pub(crate) type Noted = Rc<RefCell<BTreeMap<Timestamp, Transaction>>>;
 pub(super) struct Outside {
     /// Answers on their way to the client with live queries.
     pub(super) for_subscriber: Vec<(u64, Answer)>,
+    pub(super) for_consumer: Vec<(u64, Answer)>,
     /// The level at which the cluster begins.
     pub(super) first_level: Level,
     pub(super) topology: Topology,
@@ -167,6 +168,7 @@ impl Outside {
             of_schedule: None,
             poison_call: None,
             for_subscriber: Vec::new(),
+            for_consumer: Vec::new(),
             topology,
             cluster: ClusterId::new(u128::from(cluster.bits()) << u64::BITS | u128::from(cluster.bits())),
             queue: Queue::default(),

@@ -12,7 +12,7 @@ use plimsoll::driver::Answer;
 use plimsoll::executor::SnapshotError;
 use plimsoll::key::{Direction, Key, KeyRange, Value};
 use plimsoll::thunk::{Delete, Evaluation, Put, QueryFn};
-use plimsoll::time::{Hlc, Monotonic, Timestamp};
+use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Abort;
 use plimsoll_core::internal::builds::Build;
 use plimsoll_core::internal::engine::Call;
@@ -20,17 +20,15 @@ use plimsoll_core::internal::reads::{self, Due, Interest, Queried, Sieve, Subscr
 use plimsoll_workload::random::Stream;
 use serde::{Deserialize, Serialize};
 
+use super::caller::Caller;
 use super::host::Host;
 use super::outcome::Rule;
-use super::outside::Outside;
+use super::site::{PATIENCE_US, Site};
 use super::{Phase, World};
 use crate::port::Clients;
 
 const QUERIES: usize = 6;
 const KEYS: u64 = 12;
-
-/// A call that has no answer after this long goes to another node.
-const PATIENCE_US: u64 = 3_500_000;
 
 type Entries = Vec<(Key, Value)>;
 
@@ -112,40 +110,7 @@ pub(super) struct Subscriber {
     runs: QueryRuns,
 }
 
-/// What a subscriber acts on.
-struct Site<'a> {
-    hosts: &'a mut [Host],
-    outside: &'a mut Outside,
-    members: Vec<usize>,
-    time_us: u64,
-}
-
 impl Site<'_> {
-    fn now(&self) -> Monotonic {
-        Monotonic(0).plus(std::time::Duration::from_micros(self.time_us))
-    }
-
-    /// The whole database at a snapshot, from the stores themselves; `None` if they do not have it.
-    fn snapshot(&self, at: Hlc) -> Option<BTreeMap<Key, Value>> {
-        let (mut all, topology) = (BTreeMap::new(), &self.outside.topology);
-        let groups = topology.layout().map_or(vec![plimsoll::id::GroupId::ROOT], |layout| {
-            layout.map().all().iter().collect()
-        });
-        for group in groups {
-            let mut hosts = self
-                .hosts
-                .iter()
-                .filter(|host| host.is_counted_on() && host.bounds().any(|(held, bound)| held == group && bound >= at));
-            all.extend(
-                hosts
-                    .find_map(|host| host.entries(group, at))?
-                    .into_iter()
-                    .map(|(key, found)| (key, found.value)),
-            );
-        }
-        Some(all)
-    }
-
     fn compare(&mut self, query: &Neighbours, (from, found): &(Hlc, Entries), (at, all): (Hlc, &BTreeMap<Key, Value>)) {
         *self
             .outside
@@ -180,16 +145,12 @@ impl Subscriber {
         self.queries.values().all(|query| query.holds_until >= bound)
     }
 
-    fn any_member(&mut self, site: &Site<'_>) -> usize {
-        site.members[self.random.below(site.members.len() as u64) as usize]
-    }
-
     fn any_key(&mut self) -> Key {
         Key::new(format!("live/{:x}", self.random.below(KEYS)))
     }
 
     fn write(&mut self, site: &mut Site<'_>) {
-        let (machine, key, mut id) = (self.any_member(site), self.any_key(), [0; 10]);
+        let (machine, key, mut id) = (site.any_member(&mut self.random), self.any_key(), [0; 10]);
         self.random.fill(&mut id);
         let (host, value) = (
             &mut site.hosts[machine],
@@ -233,9 +194,12 @@ impl Subscriber {
     fn send(&mut self, site: &mut Site<'_>, machine: usize, call: Call, asked: Asked) {
         self.last += 1;
         let host = &mut site.hosts[machine];
-        host.call_as_subscriber(
+        host.call_as(
             site.time_us,
-            (self.last, matches!(asked, Asked::Poll(_, true))),
+            Caller::Subscriber {
+                call: self.last,
+                waits: matches!(asked, Asked::Poll(_, true)),
+            },
             call,
             site.outside,
         );
@@ -258,7 +222,7 @@ impl Subscriber {
             ) {
                 let arguments = reads::arguments(&self.queries[&id].query).expect("a key has an encoding");
                 let (machine, transaction) = (
-                    self.any_member(site),
+                    site.any_member(&mut self.random),
                     reads::query_call(reads::query_id(Neighbours::NAME), arguments),
                 );
                 let call = Call::DryRun {
@@ -310,7 +274,7 @@ impl Subscriber {
 
     fn fail_over(&mut self, site: &Site<'_>) {
         self.subscriptions.on_failure(site.now());
-        self.feed = (self.any_member(site), Interest::default());
+        self.feed = (site.any_member(&mut self.random), Interest::default());
     }
 
     fn on_run(&mut self, site: &mut Site<'_>, id: u64, Queried { result, basis }: Queried) {

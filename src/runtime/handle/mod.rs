@@ -2,6 +2,7 @@
 
 pub(crate) mod actions;
 pub(crate) mod catalog;
+pub(crate) mod consume;
 pub(crate) mod database;
 pub(crate) mod dry_run;
 pub(crate) mod error;

@@ -106,7 +106,7 @@ impl Plimsoll {
         })
     }
 
-    async fn read_page(&self, mut mode: ReadMode, query: &Query) -> Result<Page, ReadError> {
+    pub(super) async fn read_page(&self, mut mode: ReadMode, query: &Query) -> Result<Page, ReadError> {
         self.check_query(query).map_err(ReadError::Refused)?;
         if query.parts() > 0 || mode != ReadMode::Strict {
             mode = self.local_mode(mode).await?;

@@ -35,7 +35,7 @@ use crate::protocol::host::Restart;
 use crate::protocol::{LogEntry, Query, ReadMode};
 use crate::replica::{MemoryState, ReplicaLog, ReplicaState};
 use crate::store::{MemoryLog, StoreError};
-use crate::table::Definition;
+use crate::table::{Definition, Feed};
 use crate::thunk::{Level, QueryFn, Registry, Thunk, ThunkList};
 use crate::time::Hlc;
 use plimsoll_core::internal::engine::Engine;
@@ -150,6 +150,12 @@ impl Builder {
     /// [`table_ready`](Plimsoll::table_ready).
     pub fn table(mut self, table: impl Into<Definition>) -> Self {
         self.thunks.register_table(table.into());
+        self
+    }
+
+    /// Registers a feed, see [`Registry::feed`].
+    pub fn feed<K, V>(mut self, feed: Feed<K, V>) -> Self {
+        self.thunks.register_feed(feed);
         self
     }
 

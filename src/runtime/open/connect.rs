@@ -24,7 +24,7 @@ use crate::runtime::remote::directory::Directory;
 use crate::runtime::remote::replica::{Remote, anywhere};
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::thunks::Thunks;
-use crate::table::Definition;
+use crate::table::{Definition, Feed};
 use crate::thunk::{QueryFn, Registry, Thunk, ThunkList};
 
 /// How often the nodes are asked where others are.
@@ -103,6 +103,12 @@ impl RemoteBuilder {
     /// nodes change the catalog.
     pub fn table(mut self, table: impl Into<Definition>) -> Self {
         self.thunks.register_table(table.into());
+        self
+    }
+
+    /// Registers a feed, see [`Registry::feed`].
+    pub fn feed<K, V>(mut self, feed: Feed<K, V>) -> Self {
+        self.thunks.register_feed(feed);
         self
     }
 

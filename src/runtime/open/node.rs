@@ -39,7 +39,7 @@ use crate::runtime::setup::{machine, storage};
 use crate::runtime::threads::event_loop::EventLoop;
 use crate::runtime::threads::replica::{self, Parts};
 use crate::runtime::time::Clocks;
-use crate::table::Definition;
+use crate::table::{Definition, Feed};
 use crate::thunk::{Level, QueryFn, Registry, Thunk, ThunkList};
 use plimsoll_core::internal::builds::{self, Build};
 use plimsoll_core::internal::engine::Engine;
@@ -204,6 +204,12 @@ impl NodeBuilder {
     /// [`table_ready`](Plimsoll::table_ready).
     pub fn table(mut self, table: impl Into<Definition>) -> Self {
         self.thunks.register_table(table.into());
+        self
+    }
+
+    /// Registers a feed, see [`Registry::feed`].
+    pub fn feed<K, V>(mut self, feed: Feed<K, V>) -> Self {
+        self.thunks.register_feed(feed);
         self
     }
 

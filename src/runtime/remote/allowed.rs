@@ -16,8 +16,8 @@ use crate::runtime::mail::calls::Calls;
 use crate::thunk::{DeleteRange, Refuse, Reservations, Reserve, Resolve, Restoring, Wrapped};
 use crate::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_core::internal::engine::Call;
-use plimsoll_core::internal::reads;
 use plimsoll_core::internal::restores::{any_data, is_of_restore};
+use plimsoll_core::internal::{feeds, reads};
 
 /// Log filters know this module by its released path.
 const LOG_TARGET: &str = "plimsoll::runtime::elsewhere::allowed";
@@ -206,17 +206,21 @@ pub(crate) fn may_read(caller: &Caller, key: &Key) -> bool {
 }
 
 /// Checks whether all of this lies in the scope of a caller. The reservations are allowed to every
-/// caller, for its staged transactions. Other keys of the system may hold copies of any row.
+/// caller, for its staged transactions, and feeds go with their tables. Other keys of the system
+/// may hold copies of any row.
 fn check_touched<'a>(
     caller: &Caller,
     mut keys: impl Iterator<Item = &'a Key>,
     mut ranges: impl Iterator<Item = &'a KeyRange>,
 ) -> Result<(), Refusal> {
     let Some(client) = caller.client() else { return Ok(()) };
-    if let Some(key) = keys.find(|key| !client.scope.has_key(key) && !Reservations::is_open_to_all(key)) {
-        return Err(out_of_scope(caller, format!("key {key}")));
+    let scope = &client.scope;
+    let has_key = |key| scope.has_key(key) || Reservations::is_open_to_all(key) || feeds::is_key_in(scope, key);
+    if let Some(key) = keys.find(|key| !has_key(key)) {
+        let of_feed = feeds::table_of_key(key).map(|table| format!("all rows of table {table}"));
+        return Err(out_of_scope(caller, of_feed.unwrap_or_else(|| format!("key {key}"))));
     }
-    match ranges.find(|range| !client.scope.has_range(range)) {
+    match ranges.find(|range| !scope.has_range(range) && !feeds::is_range_in(scope, range)) {
         Some(range) => Err(range_out_of_scope(caller, range.start())),
         None => Ok(()),
     }

@@ -1,7 +1,7 @@
 //! The thunks that a builder collects until it opens.
 
 use crate::action::Action;
-use crate::table::Definition;
+use crate::table::{Definition, Feed};
 use crate::thunk::{QueryFn, Registry, RegistryError, Thunk, ThunkList};
 
 /// The thunks, or why one of them cannot be registered. Opening a database with them returns that
@@ -56,6 +56,15 @@ impl Thunks {
     pub(crate) fn register_table(&mut self, table: Definition) {
         if let Ok(registry) = &mut self.registry
             && let Err(error) = registry.table(table)
+        {
+            self.registry = Err(error);
+        }
+    }
+
+    /// Adds a feed.
+    pub(crate) fn register_feed<K, V>(&mut self, feed: Feed<K, V>) {
+        if let Ok(registry) = &mut self.registry
+            && let Err(error) = registry.feed(feed)
         {
             self.registry = Err(error);
         }

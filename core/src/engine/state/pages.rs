@@ -5,6 +5,7 @@ use super::snapshot::Snapshot;
 use crate::engine::call::{Answer, Page};
 use crate::engine::quota::ledger::AnswerLedger;
 use crate::executor::{Pager, SnapshotError, is_readable};
+use crate::feed::keys::Kind;
 use crate::groups::{Unread, Values};
 use crate::id::GroupId;
 use crate::protocol::{Refusal, Reply};
@@ -31,7 +32,8 @@ pub(crate) fn part_of<S: ReplicaState>(
     if pager.is_for_client() {
         snapshot.for_client(query);
     }
-    let part = pager.part(&snapshot, query, |key| map.owner(key) == group && is_readable(key));
+    let shows = |key: &_| map.owner(key) == group && (is_readable(key) || Kind::of(key) == Some(Kind::Tracker));
+    let part = pager.part(&snapshot, query, shows);
     match snapshot.checked(part) {
         Ok(part) => Some(Ok(part)),
         Err(SnapshotError::Collected { oldest, .. }) => Some(Err(Unread::Collected(oldest))),

@@ -134,7 +134,7 @@ impl<S> Shared<S> {
     /// The same for a range; none without groups.
     pub(crate) fn owners(&self, range: &KeyRange) -> Option<Vec<&Self>> {
         let Groups { layout, states, .. } = self.groups.get()?;
-        let owners = layout.map().owners(range).iter();
+        let owners = layout.map().scanned_by(range).iter();
         Some(owners.map(|group| &*states[&group]).collect())
     }
 

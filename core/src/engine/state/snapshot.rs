@@ -11,6 +11,7 @@ use super::shared::Shared;
 use super::sync::RwLockReadGuard;
 use crate::engine::call::{Page, Tried};
 use crate::executor::{Pager, Schedule, SnapshotError, merged};
+use crate::feed::keys::readable;
 use crate::id::{GroupId, NodeId};
 use crate::key::{Direction, Key, KeyRange};
 use crate::protocol::Refusal;
@@ -132,7 +133,7 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
         };
         let mut found = Vec::new();
         for owner in owners {
-            found.extend(read(owner, &range.of_users())?);
+            found.extend(read(owner, &readable(range))?);
         }
         Ok(portion.of_unordered(found, direction))
     }

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 
 use super::super::schedule::{Schedule, merged};
+use crate::feed::keys::Kind;
 use crate::groups::{Contribution, Given, GroupMap, Values};
 use crate::id::GroupId;
 use crate::key::{Direction, Key, KeyRange, Value};
@@ -22,6 +23,7 @@ pub(crate) fn is_readable(key: &Key) -> bool {
         || Order::is_under(key)
         || Level::is_under(key)
         || original_of(key).is_some()
+        || Kind::of(key) == Some(Kind::States)
 }
 
 /// The versions below a timestamp, with the writes that are not applied yet.

@@ -209,22 +209,21 @@ impl Host {
         }
     }
 
-    pub(in crate::world) fn call_as_subscriber(
-        &mut self,
-        time_us: u64,
-        (call, waits): (u64, bool),
-        asked: Call,
-        outside: &mut Outside,
-    ) {
-        if !self.is_of_cluster(outside) {
-            return;
+    /// Makes a call that does not cross the network.
+    pub(in crate::world) fn call_as(&mut self, time_us: u64, caller: Caller, call: Call, outside: &mut Outside) {
+        if self.is_of_cluster(outside) {
+            self.step(time_us, outside.prices.call, Input::Call(caller, call), outside);
         }
-        self.step(
-            time_us,
-            outside.prices.call,
-            Input::Call(Caller::Subscriber { call, waits }, asked),
-            outside,
-        );
+    }
+
+    /// The call that submits a thunk here, if the node runs and knows it.
+    pub(in crate::world) fn submission<T: Thunk>(&self, time_us: u64, random: [u8; 10], thunk: &T) -> Option<Call> {
+        let body = RequestBody::Submit {
+            id: TransactionId::from_parts(self.clock.now(time_us).wall.unix_millis(), random),
+            thunk: ThunkId::of::<T>(),
+            arguments: client::arguments(thunk).ok()?,
+        };
+        self.running.as_ref()?.call_of(body).ok()
     }
 
     /// Submits a transaction whose answer nobody awaits.
@@ -235,24 +234,10 @@ impl Host {
         thunk: &T,
         outside: &mut Outside,
     ) -> Option<()> {
-        let id = TransactionId::from_parts(self.clock.now(time_us).wall.unix_millis(), random);
-        let body = RequestBody::Submit {
-            id,
-            thunk: ThunkId::of::<T>(),
-            arguments: client::arguments(thunk).ok()?,
-        };
         let call = self
-            .running
-            .as_ref()
-            .filter(|_| self.is_of_cluster(outside))?
-            .call_of(body)
-            .ok()?;
-        self.step(
-            time_us,
-            outside.prices.call,
-            Input::Call(Caller::Simulator, call),
-            outside,
-        );
+            .submission(time_us, random, thunk)
+            .filter(|_| self.is_of_cluster(outside))?;
+        self.call_as(time_us, Caller::Simulator, call, outside);
         Some(())
     }
 
@@ -320,6 +305,7 @@ impl Host {
             Caller::Answered | Caller::Simulator => {}
             Caller::Peer(relayed) => outside.answer_relayed(at_us, relayed, Relayed::Answered(Box::new(answer))),
             Caller::Subscriber { call, .. } => outside.for_subscriber.push((call, answer)),
+            Caller::Consumer(call) => outside.for_consumer.push((call, answer)),
             Caller::Upkeep(call) => self.on_chore_ended(call, answer, outside),
             Caller::Probe => self.on_probed(at_us, &answer),
             Caller::Change => {

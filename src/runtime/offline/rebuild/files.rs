@@ -100,6 +100,7 @@ pub(super) fn begin_history(folder: &Path, start: Hlc, registry: &Arc<Registry>)
         Arc::clone(registry),
         StateOptions::default(),
     )?;
+    plimsoll_core::internal::feeds::end_all(&mut state, start);
     raise(&mut state, start, u64::MAX)?;
     forget_history(&mut state);
     Ok(flush(&mut state, 0)?)

@@ -86,12 +86,13 @@ struct Gathered {
 }
 
 impl Gathered {
-    /// Lets history begin now, so that no watch resumes which may have seen lost transactions.
+    /// Lets history begin now, so that no watch or feed resumes which may have seen lost
+    /// transactions.
     fn end_watches(&mut self, registry: &Arc<Registry>) -> Result<(), OpenError> {
         /// A wrong clock here must not move the new database's time far.
         const STEP_MAX: Duration = Duration::from_secs(300);
         let at = self.bounds[&GroupId::ROOT];
-        let start = Hlc::from_unix_millis(wall().unix_millis()).clamp(at, at.plus(STEP_MAX));
+        let start = Hlc::from_unix_millis(wall().unix_millis()).clamp(at.next(), at.plus(STEP_MAX));
         for (group, bound) in &mut self.bounds {
             *bound = start;
             match *group {

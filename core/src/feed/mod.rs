@@ -1,0 +1,19 @@
+//! Durable feeds of a table's changes.
+//!
+//! For each write to a table with a feed, the executor writes a *marker* with the row's key into
+//! the feed's open *round*, where further writes of that row replace it. The consumer reads the
+//! round before, which no longer changes, and the present rows of its keys. Its acknowledgement
+//! deletes those markers and, at the end of the round, closes the open one. So a feed has at most
+//! two markers for a key, and its consumer never scans deleted ones.
+//!
+//! This module has what is stored. `executor/feeds.rs` writes the markers, and `client/consumer.rs`
+//! reads them. Tests: `tests/table/feeds.rs`, and the consumer of the simulator.
+
+mod advance;
+pub(crate) mod keys;
+mod state;
+
+pub(crate) use advance::Command;
+pub use advance::{Advance, Advanced};
+pub use keys::FeedName;
+pub(crate) use state::{BatchId, FeedState, Progress, Tracker, TrackerOrder, decoded, encoded, states_in};

@@ -1,0 +1,61 @@
+//! What the shells need to serve and consume feeds.
+
+pub use crate::client::consumer::{Consumer, RawBatch, Step};
+pub use crate::feed::keys::table_of_key;
+use crate::feed::keys::{self, Kind};
+pub use crate::feed::{Advance, Advanced, FeedName};
+use crate::key::{Key, KeyRange, Value};
+use crate::replica::DiskState;
+use crate::role::Scope;
+use crate::store::Versions;
+use crate::table::{Feed, FeedMark, Table, range_of};
+use crate::thunk::Registry;
+use crate::time::{Hlc, Timestamp};
+
+/// A handle that drives consumers. Only `Plimsoll` implements this.
+pub trait Consuming<E> {
+    /// The next batch, if there is one now.
+    fn poll_feed(&self, consumer: &mut Consumer) -> impl Future<Output = Result<Option<RawBatch>, E>> + Send;
+
+    /// Acknowledges the batch with this mark.
+    fn acknowledge_feed(&self, consumer: &mut Consumer, mark: FeedMark) -> impl Future<Output = Result<(), E>> + Send;
+}
+
+/// The names of the registered feeds, ascending, each with that of its table.
+pub fn feeds(registry: &Registry) -> impl Iterator<Item = (&'static str, &'static str)> {
+    registry.feeds.iter().map(|(feed, (table, _))| (*feed, *table))
+}
+
+/// The description of the keys of a feed's table, if either is registered.
+pub fn key_type_of(registry: &Registry, name: &FeedName) -> Vec<u8> {
+    let of_feed = registry.feeds.get(name.feed.as_str()).map(|(_, keys)| &keys[..]);
+    let of_table = || Some(registry.tables().find(|table| table.name() == name.table)?.key_type().0);
+    of_feed.or_else(of_table).unwrap_or_default().to_vec()
+}
+
+/// Whether the value of its [`FeedName::states_key`] has this feed.
+pub fn is_among(name: &FeedName, states: &Value) -> bool {
+    crate::feed::states_in(Some(states)).contains_key(&name.feed)
+}
+
+/// A table that decodes the rows of a feed.
+pub fn table_of<K, V>(feed: Feed<K, V>) -> Table<K, V> {
+    feed.table
+}
+
+/// Whether a key belongs to a feed whose whole table lies in a scope.
+pub fn is_key_in(scope: &Scope, key: &Key) -> bool {
+    table_of_key(key).is_some_and(|table| scope.has_range(&range_of(table)))
+}
+
+/// The same for a range of markers.
+pub fn is_range_in(scope: &Scope, range: &KeyRange) -> bool {
+    keys::is_of_markers(range) && is_key_in(scope, range.start())
+}
+
+/// Ends all feeds of a state that is about to be closed, at a time above its evaluated bound.
+pub fn end_all(state: &mut DiskState, at: Hlc) {
+    for kind in Kind::ALL {
+        state.versions_mut().delete_range(&kind.range(), Timestamp::last_at(at));
+    }
+}

@@ -1,0 +1,223 @@
+//! The consumer of a feed, which keeps a copy of one table. It crashes at any step, loses its
+//! acknowledgements, and is away for a while. A run ends only when the copy equals the table.
+
+use std::collections::BTreeMap;
+
+use plimsoll::client::output;
+use plimsoll::driver::{Answer, Page};
+use plimsoll::key::{Key, Value};
+use plimsoll::protocol::{Refusal, Reply};
+use plimsoll::table::{FeedMark, range_of};
+use plimsoll::thunk::{Delete, Put};
+use plimsoll::time::Hlc;
+use plimsoll_core::internal::engine::Call;
+use plimsoll_core::internal::feeds::{Advance, Consumer, FeedName, RawBatch, Step};
+use plimsoll_core::internal::{is_expired_row, plain_at};
+use plimsoll_workload::random::Stream;
+
+use super::caller::Caller;
+use super::host::Host;
+use super::outcome::Rule;
+use super::site::{PATIENCE_US, Site};
+use super::{Phase, World};
+use crate::port::Clients;
+
+/// The table that the consumer writes itself where the workload has none. It has many keys, since
+/// the next write of a key would hide a missed one.
+pub(crate) const OWN_TABLE: &str = "fed";
+const KEYS: u64 = 64;
+
+pub(super) struct FeedCopy {
+    random: Stream,
+    consumer: Consumer,
+    /// The sink, which survives the consumer's crashes.
+    rows: BTreeMap<Key, Value>,
+    mark: Option<FeedMark>,
+    /// The number of the last call, and when the consumer looks again unless that is answered.
+    call: u64,
+    due_us: u64,
+    /// The last snapshot at which the copy was equal.
+    equal_at: Hlc,
+    /// Whether the cluster's level has no feeds.
+    is_refused: bool,
+}
+
+impl FeedCopy {
+    pub(super) fn is_current_at(&self, bound: Hlc) -> bool {
+        self.is_refused || self.equal_at >= bound
+    }
+
+    fn crash(&mut self, time_us: u64) {
+        self.consumer = Consumer::new(self.consumer.name().clone(), self.mark.clone());
+        self.consumer.rows_max = 1 << self.random.below(8);
+        self.call += 1;
+        self.due_us = time_us + self.random.below(800_000);
+    }
+
+    fn write(&mut self, site: &mut Site<'_>) {
+        let (machine, id) = (site.any_member(&mut self.random), self.any_id());
+        let (host, key) = (
+            &mut site.hosts[machine],
+            Key::new(format!("{OWN_TABLE}\0{}", self.random.below(KEYS))),
+        );
+        match self.random.chance(0.7) {
+            true => host.submit(
+                site.time_us,
+                id,
+                &Put {
+                    entries: vec![(key, Value::new(id))],
+                },
+                site.outside,
+            ),
+            false => host.submit(site.time_us, id, &Delete { keys: vec![key] }, site.outside),
+        };
+    }
+
+    fn any_id(&mut self) -> [u8; 10] {
+        let mut id = [0; 10];
+        self.random.fill(&mut id);
+        id
+    }
+
+    fn send(&mut self, site: &mut Site<'_>, call: impl FnOnce(&Host) -> Option<Call>) {
+        let host = &mut site.hosts[site.any_member(&mut self.random)];
+        self.call += 1;
+        if let Some(call) = call(host).filter(|_| host.is_running()) {
+            host.call_as(site.time_us, Caller::Consumer(self.call), call, site.outside);
+            self.due_us = site.time_us + PATIENCE_US;
+        }
+    }
+
+    fn take(&mut self, site: &mut Site<'_>, step: Step) {
+        let time_us = site.time_us;
+        match step {
+            Step::Read(mode, query) => self.send(site, |_| Some(Call::Read { mode, query })),
+            Step::Submit(advance) => {
+                let id = self.any_id();
+                self.send(site, |host| host.submission(time_us, id, &advance));
+            }
+            Step::Deliver(batch) => {
+                let advance = self.apply(site, batch);
+                if self.random.chance(0.8) {
+                    self.take(site, Step::Submit(advance));
+                }
+            }
+            Step::Idle => {}
+            Step::Wait(_) | Step::Superseded => {
+                site.hosts[0].breach(
+                    Rule::Conduct,
+                    "the only consumer of a feed has met another one".to_owned(),
+                );
+            }
+        }
+    }
+
+    fn apply(&mut self, site: &mut Site<'_>, batch: RawBatch) -> Advance {
+        *site.outside.faults.entry("feed-batch").or_default() += 1;
+        if batch.mark.position() != self.mark.as_ref().map_or(0, FeedMark::position) + 1 {
+            let text = format!("a feed has delivered {:?} after {:?}", batch.mark, self.mark);
+            site.hosts[0].breach(Rule::Conduct, text);
+        }
+        for (key, value) in batch.rows {
+            match value {
+                Some(value) => self.rows.insert(key, value),
+                None => self.rows.remove(&key),
+            };
+        }
+        self.consumer.on_applied(self.mark.insert(batch.mark).clone())
+    }
+
+    fn on_answer(&mut self, site: &mut Site<'_>, answer: Answer) {
+        self.due_us = site.time_us;
+        let step = match answer {
+            Answer::Rows(Ok(Page { at, found, end }), _) => {
+                let step = self.consumer.on_page((at, found, end), at);
+                if matches!(step, Step::Idle) && self.is_equal_at(site, at) {
+                    self.equal_at = self.equal_at.max(at);
+                }
+                step
+            }
+            Answer::Reply(Reply::Settled(settlement)) => {
+                let Ok(Ok(advanced)) = output::<Advance>(&settlement.outcome) else {
+                    return;
+                };
+                self.is_refused = false;
+                self.consumer.on_advanced(advanced)
+            }
+            Answer::Reply(Reply::Refused(Refusal::Lacking { .. })) => {
+                self.is_refused = self.mark.is_none();
+                return;
+            }
+            _ => return,
+        };
+        self.take(site, step);
+    }
+
+    /// An index build changes only the annex of a row, which the feed does not report.
+    fn is_equal_at(&self, site: &Site<'_>, at: Hlc) -> bool {
+        let table = range_of(&self.consumer.name().table);
+        let plain = |(key, value): (&Key, &Value)| (key.clone(), plain_at(key, value).to_vec());
+        site.snapshot(at).is_some_and(|all| {
+            let rows = all
+                .iter()
+                .filter(|(key, value)| table.contains(key) && !is_expired_row(key, value, at));
+            rows.map(plain).eq(self.rows.iter().map(plain))
+        })
+    }
+}
+
+impl<C: Clients> World<C> {
+    pub(crate) fn add_consumer(&mut self, table: &str, random: Stream) {
+        let name = FeedName {
+            table: table.to_owned(),
+            feed: "copy".to_owned(),
+        };
+        let copy = self.feed_copy.insert(FeedCopy {
+            random,
+            consumer: Consumer::new(name, None),
+            rows: BTreeMap::new(),
+            mark: None,
+            call: 0,
+            due_us: 0,
+            equal_at: Hlc::ZERO,
+            is_refused: false,
+        });
+        // The first copy should find rows.
+        copy.crash(1_000_000);
+    }
+
+    pub(super) fn step_consumer(&mut self, time_us: u64) {
+        let members = Vec::from_iter(self.feed_copy.iter().flat_map(|_| self.members()).map(Host::place));
+        let Some(own) = self.feed_copy.as_mut().filter(|_| !members.is_empty()) else {
+            return;
+        };
+        let site = &mut Site {
+            hosts: &mut self.hosts,
+            outside: &mut self.outside,
+            members,
+            time_us,
+        };
+        if self.phase == Phase::Load {
+            if own.random.chance(0.04) {
+                own.crash(time_us);
+            }
+            if own.consumer.name().table == OWN_TABLE {
+                own.write(site);
+            }
+        } else if own.consumer.rows_max < plimsoll::limits::FEED_BATCH_ROWS_MAX {
+            // With small batches the end of the run would take long.
+            own.crash(0);
+            own.consumer.rows_max = plimsoll::limits::FEED_BATCH_ROWS_MAX;
+        }
+        for (call, answer) in std::mem::take(&mut site.outside.for_consumer) {
+            if call == own.call {
+                own.on_answer(site, answer);
+            }
+        }
+        if own.due_us <= time_us {
+            let step = own.consumer.look();
+            own.take(site, step);
+        }
+        self.look_for_the_end();
+    }
+}

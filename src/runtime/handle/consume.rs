@@ -1,0 +1,186 @@
+//! Consumes the durable feed of a table.
+
+use std::fmt;
+use std::time::Duration;
+
+use plimsoll_core::internal::feeds::{Advanced, Consumer, Consuming, FeedName, RawBatch, Step, table_of};
+use serde::de::DeserializeOwned;
+use tokio::time::sleep;
+
+use super::Compiled;
+use super::database::Plimsoll;
+use super::error::{ReadError, SubmitError};
+use super::shared::check_runtime;
+use crate::driver::Page;
+use crate::key::{Key, Value};
+use crate::protocol::ReadMode;
+use crate::query::PageEnd;
+use crate::table::{Feed, FeedMark, RowError, TableKey};
+use crate::time::Hlc;
+
+/// While nothing changes, the pause between two looks doubles from the first to the second.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_millis(200);
+
+/// Why a feed did not go on. No change is lost.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum FeedError {
+    /// Another consumer has acknowledged a batch of this feed.
+    #[error("feed {0} has another consumer; read the sink's mark again to take over, and give each sink its own feed")]
+    Superseded(String),
+    /// The feed could not be read. The same call can be repeated.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The consumer's transaction was refused or has no known outcome. The next call of
+    /// [`FeedConsumer::next`] repeats it if necessary.
+    #[error(transparent)]
+    Submit(#[from] SubmitError),
+    /// A row is not of the feed's types. Its batch comes again until it is mended or deleted.
+    #[error(transparent)]
+    Row(#[from] RowError),
+}
+
+/// Reads a [`Feed`], batch by batch.
+pub struct FeedConsumer<K, V> {
+    database: Plimsoll,
+    feed: Feed<K, V>,
+    consumer: Consumer,
+}
+
+/// Rows of a table that have changed, as they are at one snapshot.
+#[derive(Debug)]
+#[non_exhaustive]
+#[must_use = "its rows come again until it is acknowledged"]
+pub struct FeedBatch<'a, K, V> {
+    /// Ascending by key. `None` stands for a row that is deleted or has expired.
+    pub rows: Vec<(K, Option<V>)>,
+    /// What the sink stores together with the rows, and passes to [`Plimsoll::consume`] next time.
+    pub mark: FeedMark,
+    /// Whether the sink must first forget all that it has, because the whole table follows.
+    pub starts_over: bool,
+    source: &'a mut FeedConsumer<K, V>,
+}
+
+impl Plimsoll {
+    /// Begins to read a feed after the batch with this mark. Without a mark, or with one that the
+    /// feed cannot continue, the first batch [starts over](FeedBatch::starts_over). See
+    /// [`guide::feeds`](crate::guide::feeds).
+    ///
+    /// # Errors
+    ///
+    /// See [`FeedError`]. A client needs the role of a writer, and the whole table in its scope.
+    pub async fn consume<K, V>(
+        &self,
+        feed: Feed<K, V>,
+        mark: Option<FeedMark>,
+    ) -> Result<FeedConsumer<K, V>, FeedError> {
+        let name = FeedName {
+            table: table_of(feed).name().to_owned(),
+            feed: feed.name().to_owned(),
+        };
+        let mut consumer = Consumer::new(name, mark);
+        poll(self, &mut consumer).await?;
+        Ok(FeedConsumer {
+            database: self.clone(),
+            feed,
+            consumer,
+        })
+    }
+}
+
+impl<K: TableKey, V: DeserializeOwned> FeedConsumer<K, V> {
+    /// Waits for the batch after the last acknowledged one. The future may be dropped at any time.
+    ///
+    /// # Errors
+    ///
+    /// See [`FeedError`].
+    pub async fn next(&mut self) -> Result<FeedBatch<'_, K, V>, FeedError> {
+        let mut pause = PAUSE_MIN;
+        let batch = loop {
+            match poll(&self.database, &mut self.consumer).await? {
+                Some(batch) => break batch,
+                None => sleep(pause).await,
+            }
+            pause = PAUSE_MAX.min(2 * pause);
+        };
+        let table = table_of(self.feed);
+        let decode = |(key, value): &(Key, Option<Value>)| {
+            let value = value.as_ref().map(|value| table.decode_value(key, value)).transpose();
+            match (table.decode_key(key), value) {
+                // No sink has ever got a row with such a key.
+                (Err(_), Ok(None)) => None,
+                (key, value) => Some(value.and_then(|value| Ok((key?, value)))),
+            }
+        };
+        Ok(FeedBatch {
+            rows: batch.rows.iter().filter_map(decode).collect::<Result<_, _>>()?,
+            starts_over: batch.starts_over(),
+            mark: batch.mark,
+            source: self,
+        })
+    }
+}
+
+impl<K, V> FeedBatch<'_, K, V> {
+    /// Tells the feed that the sink has stored the rows and the mark durably.
+    ///
+    /// # Errors
+    ///
+    /// See [`FeedError`].
+    pub async fn acknowledge(self) -> Result<(), FeedError> {
+        let FeedConsumer { database, consumer, .. } = self.source;
+        database.acknowledge_feed(consumer, self.mark).await
+    }
+}
+
+impl<K, V> fmt::Debug for FeedConsumer<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("FeedConsumer").field(&self.feed).finish()
+    }
+}
+
+#[doc(hidden)]
+impl Consuming<FeedError> for Plimsoll {
+    async fn poll_feed(&self, consumer: &mut Consumer) -> Result<Option<RawBatch>, FeedError> {
+        poll(self, consumer).await
+    }
+
+    async fn acknowledge_feed(&self, consumer: &mut Consumer, mark: FeedMark) -> Result<(), FeedError> {
+        match self.submit(&consumer.on_applied(mark)).await?.output {
+            Advanced::Superseded => Err(FeedError::Superseded(consumer.name().feed.clone())),
+            // Unless it is done, the next batch starts over.
+            Advanced::Done | Advanced::Outdated | Advanced::Groups(_) => Ok(()),
+        }
+    }
+}
+
+#[inline(never)]
+fn poll<'a>(database: &'a Plimsoll, consumer: &'a mut Consumer) -> Compiled<'a, Result<Option<RawBatch>, FeedError>> {
+    Box::pin(async move {
+        check_runtime().map_err(ReadError::from)?;
+        let mut step = consumer.look();
+        loop {
+            step = match step {
+                Step::Read(mode, query) => match database.read_page(mode, &query).await? {
+                    // A replica of this process may answer with the snapshot alone.
+                    Page { at, end, .. } if mode == ReadMode::Strict && end == Some(PageEnd::default()) => {
+                        Step::Read(ReadMode::At(at), query)
+                    }
+                    Page { at, found, end } => consumer.on_page(
+                        (at, found, end),
+                        Hlc::from_unix_millis(database.next_id().unix_millis()),
+                    ),
+                },
+                Step::Submit(advance) => consumer.on_advanced(database.submit(&advance).await?.output),
+                Step::Wait(pause) => {
+                    sleep(pause).await;
+                    consumer.look()
+                }
+                Step::Deliver(batch) => return Ok(Some(batch)),
+                Step::Idle => return Ok(None),
+                Step::Superseded => return Err(FeedError::Superseded(consumer.name().feed.clone())),
+            };
+        }
+    })
+}

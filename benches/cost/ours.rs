@@ -11,6 +11,7 @@ use plimsoll::id::{ClusterId, NodeId};
 use plimsoll::net::{Authority, Caller, Credentials, CredentialsFiles, Issued};
 use plimsoll::prelude::*;
 use plimsoll::protocol::config::Profile;
+use plimsoll::table::Feed;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -269,6 +270,10 @@ impl Ours {
         Self::rest(&db).await?;
         self.mark("rest 0 -")?;
         self.measure(&db, LOAD).await?;
+        if setting("FEED", 0) == 1 {
+            db.consume(Feed::new("copy", User::TABLE), None).await?;
+            Self::rest(&db).await?;
+        }
         let (writes, reads): (Vec<_>, Vec<_>) = FIGURES
             .into_iter()
             .filter(|figure| is_wanted(figure.0))

@@ -92,6 +92,21 @@ export interface Rows {
     reverse?: boolean | undefined;
     mode?: string | undefined;
 }
+/** Rows of a table that have changed. They come again until they are acknowledged. */
+export interface FeedBatch<Key = unknown, Row = unknown> {
+    /** The keys and rows that were written, each in its latest state. */
+    rows: [Key, Row][];
+    /** The keys of the rows that were deleted or have expired. */
+    deleted: Key[];
+    /** What the sink stores together with the rows, and passes to `consume` next time. */
+    mark: string;
+    /** Whether the sink must first forget all that it has, because the whole table follows. */
+    startsOver: boolean;
+    /** Whether a sink with the mark `stored` may apply this. If not, another consumer is ahead. */
+    follows(stored: string | null | undefined): boolean;
+    /** Tells the feed that the sink has stored the rows and the mark durably. */
+    acknowledge(): Promise<void>;
+}
 /** The JSON of a response that reports a failure. */
 export interface Answer {
     reason?: string;
@@ -120,7 +135,7 @@ export declare function newId(): string;
 /** Returns the bytes of a key or value, in whichever form a result has it. */
 export declare function toBytes(data: Data): Uint8Array;
 type Member<T, Name> = Name extends keyof T ? T[Name] : unknown;
-/** The names of the `thunks`, `queries` or `tables` of a generated `Api`. */
+/** The names of the `thunks`, `queries`, `tables` or `feeds` of a generated `Api`. */
 export type NameIn<Api, Kind> = keyof Member<Api, Kind> & string;
 /** A part of one of those, such as the `output` of a query. */
 export type TypeIn<Api, Kind, Name, Part> = Member<Member<Member<Api, Kind>, Name>, Part>;
@@ -174,6 +189,12 @@ export declare class Plimsoll<Api = unknown> {
         changes: Change[];
         place: string;
     }, void>;
+    /**
+     * Yields the batches of a feed after the one with this mark, without end. It outlasts outages once
+     * it has begun. Status 409 means that another consumer has the feed.
+     */
+    consume<Name extends NameIn<Api, "feeds">>(feed: Typed<Api, Name>, mark: string | null | undefined, options?: StreamOptions): AsyncGenerator<FeedBatch<TypeIn<Api, "feeds", Name, "key">, TypeIn<Api, "feeds", Name, "row">>, void>;
+    consume<Key = unknown, Row = unknown>(feed: Untyped<Api, string>, mark: string | null | undefined, options?: StreamOptions): AsyncGenerator<FeedBatch<Key, Row>, void>;
     /** Runs a query function, and returns its output. */
     query<Name extends NameIn<Api, "queries">>(name: Typed<Api, Name>, args: TypeIn<Api, "queries", Name, "arguments">, mode?: string): Promise<TypeIn<Api, "queries", Name, "output">>;
     query<Name extends NameIn<Api, "queries">>(name: Bare<Api, Name>): Promise<TypeIn<Api, "queries", Name, "output">>;

@@ -223,7 +223,33 @@ return void 0}function hex(bytes){return Array.from(bytes,byte=>byte.toString(16
 const number=Number(text);return Number.isSafeInteger(number)||/[.e]/i.test(text)?number:BigInt(text)}
 function parse2(text){return/(?:^|[\s:,[])-?\d{16}/.test(text)?parse(text,null,parseNumber):JSON.parse(
 text)}function stringify2(value){return stringify(value,(_,item)=>item instanceof Uint8Array?{hex:hex(
-item)}:item)}var HEDGE_MIN_MS=200;var BACKOFF_MIN_MS=20;var BACKOFF_MAX_MS=250;var STREAM_BACKOFF_MAX_MS=2e3;var Racer=class{#latencies=new Array(
+item)}:item)}function objectOf(text){try{const answer=parse2(text);return typeof answer==="object"&&answer!==null?
+answer:void 0}catch{return void 0}}async function failureOf(response){const text=await response.text();
+const reason=`HTTP ${String(response.status)}: ${JSON.stringify(text.slice(0,200))}`;return new Failed(
+response.status,objectOf(text)??{reason})}async function expectJson(response,field){if(!response.ok)
+throw await failureOf(response);const answer=objectOf(await response.text());if(answer&&field in answer)
+return answer;throw new Failed(null,{reason:`invalid response from ${response.url}`})}function isFinal(error){
+if(!(error instanceof Failed)||error.status===null)return false;if(error.status===500)return"outcome"in
+error.answer;return error.status<500&&error.status!==408&&error.status!==429}function isUnsent(cause){
+if(cause instanceof AggregateError)return cause.errors.every(isUnsent);const{syscall,code}=cause??{};
+const handshake=/CERT|^UNABLE_TO_VERIFY_LEAF_SIGNATURE$|^UND_ERR_CONNECT_TIMEOUT$/;return syscall===
+"connect"||syscall==="getaddrinfo"||handshake.test(code??"")}function hadNoEffect(error){if(!(error instanceof
+Failed))return error instanceof Error&&isUnsent(error.cause);const{outcome}=error.answer;if(outcome===
+"aborted")return!error.message.startsWith("the transaction id has expired");const status=error.status??
+0;return outcome==="refused"||outcome===void 0&&status>=400&&status<500}function isFromFuture(error){
+const isAborted=error instanceof Failed&&error.answer.outcome==="aborted";return isAborted&&error.message.
+startsWith("the transaction id was created")}var PAUSE_MIN_MS=5;var PAUSE_MAX_MS=200;function follows(mark,stored){const[generation,position=""]=mark.
+split(".");const[storedGeneration,storedPosition=""]=stored?.split(".")??[];if(generation!==storedGeneration)
+return position==="1";return[0,1].includes(parseInt(position,16)-parseInt(storedPosition,16))}async function*batches(source,mark,closed){
+let[continues,pause]=[false,PAUSE_MIN_MS];const acknowledge=async applied=>{[mark,continues]=[applied,
+true];for(;;){try{await source.post("acknowledge",{mark});return}catch(error){if(isFinal(error)||closed.
+aborted)throw error}}};for(let hasBegun=false;!closed.aborted;hasBegun=true){const answer=await source.
+post("next",{mark,continues},closed).catch(error=>{if(!closed.aborted&&(!hasBegun||isFinal(error)))throw error});
+if(!answer)continue;const{batch}=answer;continues=answer.continues;if(!batch){await new Promise(resolve=>setTimeout(
+resolve,pause));pause=Math.min(2*pause,PAUSE_MAX_MS);continue}pause=PAUSE_MIN_MS;const entries=batch.
+rows.map(entry=>source.decode(entry));yield{rows:entries.filter(([,row])=>row!==void 0),deleted:entries.
+filter(([,row])=>row===void 0).map(([key])=>key),mark:batch.mark,startsOver:batch.starts_over,follows:stored=>follows(
+batch.mark,stored),acknowledge:()=>acknowledge(batch.mark)}}}var HEDGE_MIN_MS=200;var BACKOFF_MIN_MS=20;var BACKOFF_MAX_MS=250;var STREAM_BACKOFF_MAX_MS=2e3;var Racer=class{#latencies=new Array(
 16).fill(0);#hedgeMs(deadlineMs){const usual=[...this.#latencies].sort((a,b)=>b-a)[3]??0;return Math.
 max(HEDGE_MIN_MS,Math.min(2*usual,deadlineMs/4))}async run({nodes,deadlineMs,attempt,isFinal:isFinal2,
 timedOut,closed}){let nextStart=performance.now();const end=nextStart+deadlineMs;const hedge=this.#hedgeMs(
@@ -241,22 +267,7 @@ result}if(!(now<end)||closed?.aborted)throw timedOut(last);const target=targets.
 due<best.due?other:best);const due=Math.max(nextStart,target.due);if(due<=now){void start(target,now);
 continue}await new Promise(resolve=>{const timer=setTimeout(resolve,Math.min(due,end)-now);wake=()=>{
 clearTimeout(timer);resolve()}})}}finally{closed?.removeEventListener("abort",onClosed);for(const control of running)
-control.abort()}}};function objectOf(text){try{const answer=parse2(text);return typeof answer==="object"&&answer!==null?
-answer:void 0}catch{return void 0}}async function failureOf(response){const text=await response.text();
-const reason=`HTTP ${String(response.status)}: ${JSON.stringify(text.slice(0,200))}`;return new Failed(
-response.status,objectOf(text)??{reason})}async function expectJson(response,field){if(!response.ok)
-throw await failureOf(response);const answer=objectOf(await response.text());if(answer&&field in answer)
-return answer;throw new Failed(null,{reason:`invalid response from ${response.url}`})}function isFinal(error){
-if(!(error instanceof Failed)||error.status===null)return false;if(error.status===500)return"outcome"in
-error.answer;return error.status<500&&error.status!==408&&error.status!==429}function isUnsent(cause){
-if(cause instanceof AggregateError)return cause.errors.every(isUnsent);const{syscall,code}=cause??{};
-const handshake=/CERT|^UNABLE_TO_VERIFY_LEAF_SIGNATURE$|^UND_ERR_CONNECT_TIMEOUT$/;return syscall===
-"connect"||syscall==="getaddrinfo"||handshake.test(code??"")}function hadNoEffect(error){if(!(error instanceof
-Failed))return error instanceof Error&&isUnsent(error.cause);const{outcome}=error.answer;if(outcome===
-"aborted")return!error.message.startsWith("the transaction id has expired");const status=error.status??
-0;return outcome==="refused"||outcome===void 0&&status>=400&&status<500}function isFromFuture(error){
-const isAborted=error instanceof Failed&&error.answer.outcome==="aborted";return isAborted&&error.message.
-startsWith("the transaction id was created")}var LIST_LENGTH_MAX=1e3;var LIST_CHARACTERS_MAX=1<<20;var SHRINK_AFTER_MS=1e3;var STARTING_MS=1e3;var PAUSE_MAX_MS={
+control.abort()}}};var LIST_LENGTH_MAX=1e3;var LIST_CHARACTERS_MAX=1<<20;var SHRINK_AFTER_MS=1e3;var STARTING_MS=1e3;var PAUSE_MAX_MS2={
 allFailed:2e3,someServed:3e4};var Subscription=class{item;path;update={output:void 0,error:void 0,at:void 0,
 isConnected:false};failure;hasEnded=false;result;#notify;constructor(name,args,notify){const text=stringify2(
 args)??"{}";this.item=`{"query":${JSON.stringify(name)},"arguments":${text}}`;this.path=`/v1/live/${encodeURIComponent(
@@ -302,10 +313,10 @@ if(!this.#list.has(subscription)||this.#failed.has(subscription))continue;if(!is
 add(subscription);this.#unanswered.delete(subscription);subscription.onFailure(failure);if(subscription.
 hasEnded)this.remove(subscription)}if(isFinal(failure))return;if(node!==void 0)this.#link.leave(node);
 this.#reopenIn(this.#nextPauseMs(isFirst)*(1+Math.random())/2)}#nextPauseMs(isNewConnection){const now=performance.
-now();if(now-this.#failedAt>2*PAUSE_MAX_MS.someServed)this.#pauseMs=BACKOFF_MIN_MS;else if(isNewConnection)
-this.#pauseMs=Math.min(2*this.#pauseMs,PAUSE_MAX_MS.someServed);this.#failedAt=now;const isAnyServed=[
+now();if(now-this.#failedAt>2*PAUSE_MAX_MS2.someServed)this.#pauseMs=BACKOFF_MIN_MS;else if(isNewConnection)
+this.#pauseMs=Math.min(2*this.#pauseMs,PAUSE_MAX_MS2.someServed);this.#failedAt=now;const isAnyServed=[
 ...this.#list].some(other=>other.update.isConnected||this.#unanswered.has(other));if(!isAnyServed)this.#pauseMs=
-Math.min(this.#pauseMs,PAUSE_MAX_MS.allFailed);return this.#pauseMs}};var Subscriptions=class{#link;#streams=[];constructor(link){
+Math.min(this.#pauseMs,PAUSE_MAX_MS2.allFailed);return this.#pauseMs}};var Subscriptions=class{#link;#streams=[];constructor(link){
 this.#link=link}add(subscription,signal){const stream=this.#streams.find(stream2=>stream2.hasRoomFor(
 subscription))??new Stream(this.#link);if(!this.#streams.includes(stream))this.#streams.push(stream);
 const stop=()=>{signal?.removeEventListener("abort",stop);stream.remove(subscription)};if(signal?.aborted)
@@ -338,7 +349,8 @@ try{const url=new URL(base,page);if(/^https?:$/.test(url.protocol)&&!url.usernam
 /\/+$/,"")}catch{}throw new TypeError(`"${node}" is not a node's address; give one like http://127.0\
 .0.1:7480`)}function unknown(id,cause){const reason=`the outcome of ${id} is unknown; resend it unde\
 r this id, or resolve it: ${cause.message}`;return new Unknown(cause.status,{outcome:"unknown",id,reason})}
-var Misdated=class extends Failed{};var Plimsoll=class{nodes;headers;deadlineMs;#racer=new Racer;#doubts=new Set;#clock=new Clock;#asksForIds=false;#subscriptions=new Subscriptions(
+var Misdated=class extends Failed{};function decode(entry){const part=(typed,raw)=>raw===void 0?typed:
+toBytes(raw);return[part(entry.key,entry.raw_key),part(entry.value,entry.raw_value)]}var Plimsoll=class{nodes;headers;deadlineMs;#racer=new Racer;#doubts=new Set;#clock=new Clock;#asksForIds=false;#subscriptions=new Subscriptions(
 {fetch:(url,init)=>this.#request(url,init),race:(attempt,closed)=>this.#race(attempt,closed),leave:node=>{
 this.#leave(node)},failure:cause=>this.#failure(cause)});constructor(nodes,{token,deadlineMs=1e4,strict}={}){
 if(typeof nodes==="string"||nodes.length===0){throw new TypeError('give an array of at least one nod\
@@ -360,25 +372,28 @@ mode)}`;return this.#race(async(node,signal)=>{const response=await this.#reques
 if(response.ok)return new Uint8Array(await response.arrayBuffer());const failed=await failureOf(response);
 const isOfNode=response.headers.has("plimsoll-at")||response.type==="cors";if(response.status===404&&
 isOfNode)return null;throw failed})}async*scan(prefix,how="strict"){const query=typeof how==="string"?
-{prefix:hex(toBytes(prefix??"")),mode:how}:rowsQuery(prefix,how);const part=(typed,raw)=>raw===void 0?
-typed:toBytes(raw);for(;;){const page=await this.#page(query);for(const entry of page.entries)yield[
-part(entry.key,entry.raw_key),part(entry.value,entry.raw_value)];if(page.next===null)return;query.after=
-page.next;query.mode="at:"+page.at}}watch(prefix="",after,{signal}={}){return closable(signal,closed=>this.#changes(
-prefix,after,closed))}async query(name,args,mode="strict"){const path=`${queryPath(name,args)}&mode=${encodeURIComponent(
-mode)}`;try{return(await this.#fetch("GET",path,"output")).output}catch(error){const isAborted=error instanceof
-Failed&&error.answer.outcome==="aborted";throw isAborted?new Aborted(error.status,error.answer):error}}live(name,args,{
-signal}={}){const outputs=closable(signal,closed=>this.#subscriptions.outputs(name,args,this.deadlineMs,
-closed));return outputs}subscribe(name,args,listener,{signal}={}){if(typeof listener!=="function")throw new TypeError(
-"the third argument of `subscribe` must be a function");const subscription=new Subscription(name,args,
-()=>{listener({...subscription.update})});return this.#subscriptions.add(subscription,signal)}nextId(){
-return idAt(this.#clock.now())}async status(id){return await this.#fetch("GET","/v1/transactions/"+encodeURIComponent(
-id),"outcome")}async resolve(id){try{const path=`/v1/transactions/${encodeURIComponent(id)}/resolve`;
-return await this.#fetch("POST",path,"outcome")}catch(error){throw error instanceof Failed&&error.status!==
-400?unknown(id,error):error}}async#request(url,init){const headers=new Headers(this.headers);new Headers(
-init.headers).forEach((value,name)=>{headers.set(name,value)});const response=await fetch(url,{...init,
-headers});this.#clock.learn(response);this.#asksForIds||=response.headers.get("plimsoll-ids")==="ask";
-return response}async#idFor(thunk,args){const body=stringify2({call:thunk,arguments:args})??null;const headers={
-"Content-Type":"application/json"};return this.#race(async(node,signal)=>{const response=await this.#request(
+{prefix:hex(toBytes(prefix??"")),mode:how}:rowsQuery(prefix,how);for(;;){const page=await this.#page(
+query);for(const entry of page.entries)yield decode(entry);if(page.next===null)return;query.after=page.
+next;query.mode="at:"+page.at}}watch(prefix="",after,{signal}={}){return closable(signal,closed=>this.#changes(
+prefix,after,closed))}consume(feed,mark,{signal}={}){const post=(step,body,closed)=>{const path=`/v1\
+/feeds/${encodeURIComponent(feed)}/${step}`;const request={method:"POST",body:JSON.stringify(body),headers:{
+"Content-Type":"application/json"}};const attempt=async(node,signal2)=>expectJson(await this.#request(
+node+path,{...request,signal:signal2}),"continues");return this.#race(attempt,closed)};return closable(
+signal,closed=>batches({post,decode},mark??null,closed))}async query(name,args,mode="strict"){const path=`${queryPath(
+name,args)}&mode=${encodeURIComponent(mode)}`;try{return(await this.#fetch("GET",path,"output")).output}catch(error){
+const isAborted=error instanceof Failed&&error.answer.outcome==="aborted";throw isAborted?new Aborted(
+error.status,error.answer):error}}live(name,args,{signal}={}){const outputs=closable(signal,closed=>this.#subscriptions.
+outputs(name,args,this.deadlineMs,closed));return outputs}subscribe(name,args,listener,{signal}={}){
+if(typeof listener!=="function")throw new TypeError("the third argument of `subscribe` must be a fun\
+ction");const subscription=new Subscription(name,args,()=>{listener({...subscription.update})});return this.#subscriptions.
+add(subscription,signal)}nextId(){return idAt(this.#clock.now())}async status(id){return await this.#fetch(
+"GET","/v1/transactions/"+encodeURIComponent(id),"outcome")}async resolve(id){try{const path=`/v1/tr\
+ansactions/${encodeURIComponent(id)}/resolve`;return await this.#fetch("POST",path,"outcome")}catch(error){
+throw error instanceof Failed&&error.status!==400?unknown(id,error):error}}async#request(url,init){const headers=new Headers(
+this.headers);new Headers(init.headers).forEach((value,name)=>{headers.set(name,value)});const response=await fetch(
+url,{...init,headers});this.#clock.learn(response);this.#asksForIds||=response.headers.get("plimsoll\
+-ids")==="ask";return response}async#idFor(thunk,args){const body=stringify2({call:thunk,arguments:args})??
+null;const headers={"Content-Type":"application/json"};return this.#race(async(node,signal)=>{const response=await this.#request(
 node+"/v1/ids",{method:"POST",body,headers,signal});if(response.status<400||response.status>=500){return(await expectJson(
 response,"id")).id}await response.body?.cancel();return void 0})}#failure(cause){if(cause instanceof
 Failed)return cause;const why=cause instanceof Error?`: ${String(cause.cause instanceof Error?cause.

@@ -49,10 +49,12 @@ else:
 
 __all__ = [
     "Aborted",
+    "AsyncFeedBatch",
     "AsyncPlimsoll",
     "Change",
     "Data",
     "Failed",
+    "FeedBatch",
     "Hex",
     "Outcome",
     "Plimsoll",
@@ -82,8 +84,12 @@ _SHRINK_AFTER = 1.0
 _STARTING = 1.0
 # The longest pause before a retry while other subscriptions are served, whose results it repeats.
 _PAUSE_MAX = 30.0
+# While a feed has nothing, the pause between two requests doubles from the first to the second.
+_FEED_PAUSE_MIN, _FEED_PAUSE_MAX = 0.005, 0.2
 
 _T = TypeVar("_T")
+_Key = TypeVar("_Key")
+_Row = TypeVar("_Row")
 
 
 class Hex(TypedDict):
@@ -167,6 +173,42 @@ class Update(Generic[_Output_co]):
     """The snapshot of the last result."""
     is_connected: bool = False
     """Whether a node keeps the result current."""
+
+
+@dataclass(frozen=True)
+class _Batch(Generic[_Key, _Row]):
+    rows: list[tuple[_Key, _Row]]
+    """The keys and rows that were written, each in its latest state."""
+    deleted: list[_Key]
+    """The keys of the rows that were deleted or have expired."""
+    mark: str
+    """What the sink stores together with the rows, and passes to `consume` next time."""
+    starts_over: bool
+    """Whether the sink must first forget all that it has, because the whole table follows."""
+    _acknowledge: Callable[[str], Coroutine[Any, Any, None]]
+
+    def follows(self, stored: str | None) -> bool:
+        """Whether a sink with the mark `stored` may apply this. If not, another consumer is ahead."""
+        generation, position, *_ = self.mark.split(".")
+        if stored is None or not stored.startswith(generation + "."):
+            return self.starts_over
+        return int(position, 16) - int(stored.split(".")[1], 16) in (0, 1)
+
+
+class AsyncFeedBatch(_Batch[_Key, _Row]):
+    """Rows of a table that have changed. They come again until they are acknowledged."""
+
+    async def acknowledge(self) -> None:
+        """Tells the feed that the sink has stored the rows and the mark durably."""
+        await self._acknowledge(self.mark)
+
+
+class FeedBatch(_Batch[_Key, _Row]):
+    """Rows of a table that have changed. They come again until they are acknowledged."""
+
+    def acknowledge(self) -> None:
+        """Tells the feed that the sink has stored the rows and the mark durably."""
+        _Background.run(self._acknowledge(self.mark))
 
 
 def new_id() -> str:
@@ -813,7 +855,44 @@ class AsyncPlimsoll:
             finally:
                 await events.close()
             self._nodes.leave(events.node)
-            events = await self._reconnect(connect)
+            await asyncio.sleep(_BACKOFF_MIN)
+            events = await self._outlast(connect)
+
+    async def consume(
+        self, feed: str, mark: str | None
+    ) -> AsyncGenerator[AsyncFeedBatch[Any, Any], None]:
+        """Yields the batches of a feed after the one with this mark, without end.
+
+        It outlasts outages once it has begun. Status 409 means that another consumer has the feed.
+        """
+        continues, has_begun, pause = False, False, _FEED_PAUSE_MIN
+
+        async def post(step: str, body: object) -> dict[str, Any]:
+            async def attempt(node: str) -> dict[str, Any]:
+                url = f"{node}/v1/feeds/{quote(feed, safe='')}/{step}"
+                return _expect(await self._http.post(url, json=body), "continues")
+
+            return await (self._outlast(attempt) if has_begun else self._race(attempt))
+
+        async def acknowledge(applied: str) -> None:
+            nonlocal mark, continues
+            mark, continues = applied, True
+            await post("acknowledge", {"mark": mark})
+
+        while True:
+            answer = await post("next", {"mark": mark, "continues": continues})
+            continues, has_begun = answer["continues"], True
+            if (batch := answer["batch"]) is None:
+                await asyncio.sleep(pause)
+                pause = min(2 * pause, _FEED_PAUSE_MAX)
+                continue
+            pause, rows, deleted = _FEED_PAUSE_MIN, [], []
+            for entry in batch["rows"]:
+                if "value" in entry or "raw_value" in entry:
+                    rows.append((_part(entry, "key", True), _part(entry, "value", True)))
+                else:
+                    deleted.append(_part(entry, "key", True))
+            yield AsyncFeedBatch(rows, deleted, batch["mark"], batch["starts_over"], acknowledge)
 
     async def query(self, name: str, arguments: object = None, mode: str = "strict") -> Any:
         """Runs a query function, and returns its output."""
@@ -967,11 +1046,11 @@ class AsyncPlimsoll:
                 return
             query.update(after=page["next"], mode="at:" + page["at"])
 
-    async def _reconnect(self, connect: Callable[[str], Awaitable[_Events]]) -> _Events:
+    async def _outlast(self, attempt: Callable[[str], Awaitable[_T]]) -> _T:
+        """Like `_race`, without a deadline."""
         while True:
-            await asyncio.sleep(_BACKOFF_MIN)
             try:
-                return await self._race(connect, _STREAM_BACKOFF_MAX)
+                return await self._race(attempt, _STREAM_BACKOFF_MAX)
             except Failed as failed:
                 if _is_final(failed):
                     raise
@@ -1222,6 +1301,14 @@ class Plimsoll:
         It starts behind `after`, a cursor or a timestamp, or else when the iteration starts.
         """
         yield from _Background.iterate(self._client.watch(prefix, after))
+
+    def consume(self, feed: str, mark: str | None) -> Generator[FeedBatch[Any, Any], None, None]:
+        """Yields the batches of a feed after the one with this mark, without end.
+
+        It outlasts outages once it has begun. Status 409 means that another consumer has the feed.
+        """
+        for batch in _Background.iterate(self._client.consume(feed, mark)):
+            yield FeedBatch(**vars(batch))
 
     def query(self, name: str, arguments: object = None, mode: str = "strict") -> Any:
         """Runs a query function, and returns its output."""

@@ -88,7 +88,7 @@ def test_openapi_has_rows_and_refusals_and_tokens_see_only_their_tables(tmp_path
         return json.load(connection.getresponse())
 
     scopes = {
-        "1" * 32: ("", ["table.counts", "table.posts"]),
+        "1" * 32: ("", ["table.counts", "table.notices", "table.posts"]),
         "2" * 32: ("counter keys=counts", ["table.counts"]),
         "3" * 32: ("page functions=forum.", []),
     }

@@ -13,10 +13,11 @@ use crate::schema::schema;
 const FIXED: &str = include_str!("openapi.json");
 
 /// Thunks by which clients in Rust make staged transactions, and what has paths of its own.
-const INNER: [&str; 8] = [
+const INNER: [&str; 9] = [
     Level::THUNK,
     <plimsoll_core::internal::Administer as plimsoll::thunk::Thunk>::NAME,
     plimsoll_core::internal::DeleteLater::NAME,
+    plimsoll_core::internal::feeds::Advance::NAME,
     Wrapped::NAME,
     Guarded::NAME,
     Refuse::NAME,

@@ -1,12 +1,14 @@
 //! A program with many kinds of types, for `clients/tests/test_program.py`. With `FORUM_OPAQUE` set,
-//! it also has a table whose rows are only partly known.
+//! it also has a table whose rows are only partly known. With `FORUM_FIRST`, it has no
+//! feed.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use plimsoll::prelude::*;
-use plimsoll::table::{Cursor, Number, Page};
+use plimsoll::table::{Cursor, Feed, Number, Page};
 use plimsoll::thunk::RegistryError;
 use plimsoll::time::Hlc;
 use serde::{Deserialize, Serialize};
@@ -62,6 +64,16 @@ enum Setting {
     Level(u8),
 }
 
+#[derive(Serialize, Deserialize, Row)]
+#[row(table = "notices", key = id)]
+struct Notice {
+    id: u32,
+    text: String,
+    #[row(expires)]
+    ends: Hlc,
+}
+
+const BOARD: Feed<u32, Notice> = Feed::new("board", Notice::TABLE);
 const COUNTS: Table<String, Number> = Table::new("counts");
 const SETTINGS: Table<String, Setting> = Table::new("settings");
 
@@ -83,6 +95,16 @@ fn publish(tx: &mut Evaluation<'_>, room: &str, from: &str, body: Body) -> Resul
     };
     post.save(tx)?;
     Ok(post)
+}
+
+/// Pins notices for so many seconds, or takes them down if there is no text.
+#[thunk(name = "forum.pin")]
+fn pin(tx: &mut Evaluation<'_>, ids: &[u32], text: Option<&str>, seconds: u32) -> Result<(), Abort> {
+    let ends = tx.now().hlc.plus(Duration::from_secs(seconds.into()));
+    ids.iter().try_for_each(|&id| match text.map(str::to_owned) {
+        Some(text) => Notice { id, text, ends }.save(tx),
+        None => Notice::TABLE.delete(tx, id).map(drop),
+    })
 }
 
 #[thunk(name = "forum.double")]
@@ -127,6 +149,10 @@ fn main() -> Result<ExitCode, RegistryError> {
     registry.register::<Publish>()?.register::<Fill>()?;
     registry.register::<DoubleShort>()?.register::<Double>()?;
     registry.query::<History>()?.query::<Title>()?;
+    registry.table(Notice::TABLE)?.register::<Pin>()?;
+    if std::env::var_os("FORUM_FIRST").is_none() {
+        registry.feed(BOARD)?;
+    }
     if std::env::var_os("FORUM_OPAQUE").is_some() {
         registry.table(SETTINGS)?;
     }

@@ -12,6 +12,7 @@
 import { Clock, timeOf } from "./clock.js";
 import { closable } from "./closable.js";
 import { EventReader } from "./events.js";
+import { batches } from "./feeds.js";
 import { hex, parse, stringify } from "./json.js";
 import { BACKOFF_MIN_MS, Racer } from "./race.js";
 import { expectJson, failureOf, hadNoEffect, isFinal, isFromFuture } from "./responses.js";
@@ -89,6 +90,22 @@ export interface Rows {
   to?: readonly unknown[] | undefined;
   reverse?: boolean | undefined;
   mode?: string | undefined;
+}
+
+/** Rows of a table that have changed. They come again until they are acknowledged. */
+export interface FeedBatch<Key = unknown, Row = unknown> {
+  /** The keys and rows that were written, each in its latest state. */
+  rows: [Key, Row][];
+  /** The keys of the rows that were deleted or have expired. */
+  deleted: Key[];
+  /** What the sink stores together with the rows, and passes to `consume` next time. */
+  mark: string;
+  /** Whether the sink must first forget all that it has, because the whole table follows. */
+  startsOver: boolean;
+  /** Whether a sink with the mark `stored` may apply this. If not, another consumer is ahead. */
+  follows(stored: string | null | undefined): boolean;
+  /** Tells the feed that the sink has stored the rows and the mark durably. */
+  acknowledge(): Promise<void>;
 }
 
 /** The JSON of a response that reports a failure. */
@@ -208,9 +225,15 @@ interface Page {
   next: string | null;
 }
 
+/** The key and the row of an entry. A part of unknown type comes as bytes. */
+function decode(entry: Page["entries"][number]): [unknown, unknown] {
+  const part = (typed: unknown, raw?: Bytes) => (raw === undefined ? typed : toBytes(raw));
+  return [part(entry.key, entry.raw_key), part(entry.value, entry.raw_value)];
+}
+
 type Member<T, Name> = Name extends keyof T ? T[Name] : unknown;
 
-/** The names of the `thunks`, `queries` or `tables` of a generated `Api`. */
+/** The names of the `thunks`, `queries`, `tables` or `feeds` of a generated `Api`. */
 export type NameIn<Api, Kind> = keyof Member<Api, Kind> & string;
 
 /** A part of one of those, such as the `output` of a query. */
@@ -338,10 +361,9 @@ export class Plimsoll<Api = unknown> {
   async *scan(prefix?: unknown, how: string | Rows = "strict"): AsyncGenerator<[unknown, unknown], void> {
     const query: Record<string, string> =
       typeof how === "string" ? { prefix: hex(toBytes((prefix ?? "") as Data)), mode: how } : rowsQuery(prefix, how);
-    const part = (typed: unknown, raw?: Bytes) => (raw === undefined ? typed : toBytes(raw));
     for (;;) {
       const page = await this.#page(query);
-      for (const entry of page.entries) yield [part(entry.key, entry.raw_key), part(entry.value, entry.raw_value)];
+      for (const entry of page.entries) yield decode(entry);
       if (page.next === null) return;
       query.after = page.next;
       query.mode = "at:" + page.at;
@@ -358,6 +380,31 @@ export class Plimsoll<Api = unknown> {
     { signal }: StreamOptions = {},
   ): AsyncGenerator<{ changes: Change[]; place: string }, void> {
     return closable(signal, (closed) => this.#changes(prefix, after, closed));
+  }
+
+  /**
+   * Yields the batches of a feed after the one with this mark, without end. It outlasts outages once
+   * it has begun. Status 409 means that another consumer has the feed.
+   */
+  consume<Name extends NameIn<Api, "feeds">>(
+    feed: Typed<Api, Name>,
+    mark: string | null | undefined,
+    options?: StreamOptions,
+  ): AsyncGenerator<FeedBatch<TypeIn<Api, "feeds", Name, "key">, TypeIn<Api, "feeds", Name, "row">>, void>;
+  consume<Key = unknown, Row = unknown>(
+    feed: Untyped<Api, string>,
+    mark: string | null | undefined,
+    options?: StreamOptions,
+  ): AsyncGenerator<FeedBatch<Key, Row>, void>;
+  consume(feed: string, mark: string | null | undefined, { signal }: StreamOptions = {}): AsyncGenerator<FeedBatch, void> {
+    const post = (step: string, body: object, closed?: AbortSignal) => {
+      const path = `/v1/feeds/${encodeURIComponent(feed)}/${step}`;
+      const request = { method: "POST", body: JSON.stringify(body), headers: { "Content-Type": "application/json" } };
+      const attempt = async (node: string, signal: AbortSignal) =>
+        expectJson(await this.#request(node + path, { ...request, signal }), "continues");
+      return this.#race(attempt, closed);
+    };
+    return closable(signal, (closed) => batches({ post, decode }, mark ?? null, closed));
   }
 
   /** Runs a query function, and returns its output. */

@@ -42,10 +42,32 @@ def right(db: Client) -> None:
     assert status == 400
 
 
+def consume(db: Client) -> None:
+    db.call("forum.pin", {"ids": [1, 2], "text": "py", "seconds": 9999})
+    feed = db.consume("board", None)
+    first = next(feed)
+    assert first.starts_over and first.follows(None)
+    assert [(key + 1, row["text"]) for key, row in first.rows] == [(2, "py"), (3, "py")]
+    first.acknowledge()
+    db.call("forum.pin", {"ids": [1], "seconds": 0})
+    second = next(db.consume("board", first.mark))
+    assert (second.rows, second.deleted, second.starts_over) == ([], [1], False)
+    assert second.follows(first.mark) and not first.follows(second.mark)
+    second.acknowledge()
+    try:
+        next(feed)
+    except Failed as error:
+        status = error.status
+    assert status == 409
+
+
 async def right_with_asyncio(node: str) -> None:
     async with AsyncClient(node, deadline=90) as db:
         assert await db.call("forum.double@1", {"small": 2}) + 1 == 5
         assert [row.hex()[:2] async for _, row in db.scan(["py"], table="counts")] == ["02"]
+        batch = await db.consume("board", None).__anext__()
+        assert [row["id"] for _, row in batch.rows] == [2]
+        await batch.acknowledge()
 
 
 def untyped(update: Update) -> None:
@@ -65,8 +87,11 @@ async def wrong(db: Client, other: AsyncClient, error: Failed) -> None:
     db.scan(table="post")  # type: ignore
     db.scan(table="posts", index="posts.to")  # type: ignore
     next(db.scan(table="posts"))[1]["to"]  # type: ignore
+    db.consume("bored", None)  # type: ignore
+    next(db.consume("board", None)).rows[0][1]["title"]  # type: ignore
     assert db.refusal("forum.publish", error) == 7  # type: ignore
 
 
 right(Client(sys.argv[1], deadline=90))
+consume(Client(sys.argv[1], deadline=90))
 asyncio.run(right_with_asyncio(sys.argv[1]))

@@ -39,6 +39,24 @@ export async function right(node: string): Promise<void> {
   const misspelt = { room: "ts", size: 1, aftr: first.next };
   same(await db.query("forum.history", misspelt).catch((error: unknown) => error instanceof Failed && error.status), 400);
   same((await new Plimsoll<Api>([node]).query("forum.history", misspelt)).next, first.next);
+  await consume(db);
+}
+
+async function consume(db: Client): Promise<void> {
+  await db.call("forum.pin", { ids: [1, 2], text: "ts", seconds: 9999 });
+  const feed = db.consume("board", null);
+  const first = (await feed.next()).value!;
+  same([first.startsOver, first.follows(null)], [true, true]);
+  same(first.rows.map(([key, row]) => row.text.repeat(key)), ["ts", "tsts"]);
+  await first.acknowledge();
+  await db.call("forum.pin", { ids: [1], seconds: 0 });
+  const rival = db.consume("board", first.mark);
+  const second = (await rival.next()).value!;
+  same([second.rows, second.deleted, second.startsOver], [[], [1], false]);
+  same([second.follows(first.mark), first.follows(second.mark)], [true, false]);
+  await second.acknowledge();
+  same(await feed.next().catch((error: unknown) => error instanceof Failed && error.status), 409);
+  same((await Promise.all([rival.next(), rival.return()]))[0].done, true);
 }
 
 export async function untyped(db: Plimsoll, name: string): Promise<number> {
@@ -83,6 +101,10 @@ export async function wrong(db: Plimsoll<Api>, error: unknown): Promise<void> {
   db.scan([], { table: "post" });
   // @ts-expect-error
   db.scan([], { table: "posts", index: "posts.to" });
+  // @ts-expect-error
+  db.consume("bored", null);
+  // @ts-expect-error
+  (await db.consume("board", null).next()).value?.rows[0][1].title;
   // @ts-expect-error
   db.refusal("forum.publish", error) === "Shut";
 }

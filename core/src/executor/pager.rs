@@ -88,7 +88,8 @@ impl Pager {
         let (mut found, end) = self.read_parts(view, (&query.keys, &query.ranges), |_| 0);
         if let (Some(table), [entries, rows]) = (followed_into(query), &mut found.ranges[..]) {
             let mut lookahead = Lookahead::default();
-            *rows = Vec::from_iter(entries.iter().enumerate().map_while(|(number, (_, entry))| {
+            *rows = Vec::with_capacity(entries.len());
+            rows.extend(entries.iter().enumerate().map_while(|(number, (_, entry))| {
                 if let Some(next) = lookahead.due(entries, number) {
                     view.announce(&Vec::from_iter(
                         next.iter().filter_map(|(_, entry)| owner_of(&entry.value)),

@@ -1,5 +1,6 @@
 //! The functions and tables of a program, with their types as JSON shows them.
 
+use super::feeds::feeds;
 use crate::table::Taken;
 use crate::thunk::Registry;
 use crate::thunk::query::query_id;
@@ -20,6 +21,8 @@ pub struct Interface {
     pub queries: Vec<Signature>,
     /// Its tables, ascending.
     pub tables: Vec<TableTypes>,
+    /// Its feeds, ascending.
+    pub feeds: Vec<FeedTypes>,
     /// What [`Type::Named`] refers to.
     pub definitions: Vec<Definition>,
     /// Where a type is [unknown](Type::Unknown) and why, in words.
@@ -50,6 +53,17 @@ pub struct TableTypes {
     pub row: Type,
     /// The names of its indexes.
     pub indexes: Vec<&'static str>,
+}
+
+/// The types of a feed: those of its table, or any JSON if that is not among the chosen ones.
+#[derive(Debug)]
+pub struct FeedTypes {
+    /// The feed.
+    pub name: &'static str,
+    /// Its keys.
+    pub key: Type,
+    /// Its rows.
+    pub row: Type,
 }
 
 impl Interface {
@@ -84,10 +98,16 @@ impl Interface {
                 .for_each(|one| one.renumber(&indexes));
         }
         tables.iter_mut().for_each(|table| table.row.renumber(&indexes));
+        let feeds = Vec::from_iter(feeds(registry).map(|(name, of)| {
+            let table = tables.iter().find(|table| table.name == of);
+            let (key, row) = table.map_or((Type::Any, Type::Any), |table| (table.key.clone(), table.row.clone()));
+            FeedTypes { name, key, row }
+        }));
         Self {
             thunks,
             queries,
             tables,
+            feeds,
             definitions,
             gaps,
         }

@@ -108,6 +108,7 @@ pub(crate) use partition::component;
 pub use plimsoll_macros::{Row, TableKey};
 pub use tuple::{ComponentOf, PrefixOf};
 
+use std::cell::Cell;
 use std::fmt;
 use std::marker::PhantomData;
 use std::ops::{Bound, RangeBounds};
@@ -217,11 +218,24 @@ fn unreadable(key: &Key, error: &DecodeError) -> String {
 }
 
 /// Whether `describe` gives exactly this description of a key type.
+#[inline]
 fn is_key_type(describe: fn(&mut Vec<u8>), stored: &[u8]) -> bool {
-    with_buffer(|own| {
-        describe(own);
-        is_same_name(own, stored)
-    })
+    thread_local! {
+        // The last function that was asked, if it gave the single byte of a plain key. A scan
+        // asks for each row.
+        static LAST: Cell<(usize, u8)> = const { Cell::new((0, 0)) };
+    }
+    #[inline(never)]
+    fn ask(describe: fn(&mut Vec<u8>), stored: &[u8]) -> bool {
+        with_buffer(|own| {
+            describe(own);
+            if let [only] = own[..] {
+                LAST.set((describe as usize, only));
+            }
+            is_same_name(own, stored)
+        })
+    }
+    matches!(stored, [only] if LAST.get() == (describe as usize, *only)) || ask(describe, stored)
 }
 
 /// The range of all keys of the table with this name.

@@ -178,6 +178,7 @@ impl<'a> Walk<'a> {
                 .flatten()
                 .find_map(|stored| catalog::decode_indexes(&stored.value));
             version = catalog::ready_version(indexes.as_deref(), index).map_err(stuck)?;
+            self.entries.reserve(found.len());
             for (entry, stored) in &found {
                 self.entries
                     .push_back((entry.clone(), owner_of(&stored.value).ok_or_else(|| stuck(UNLINKED))?));

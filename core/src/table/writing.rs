@@ -26,6 +26,7 @@ pub(super) fn is_legacy(evaluation: &Evaluation<'_>, stored: Option<&Value>) -> 
 }
 
 /// The key of the row to which a stored entry belongs, if it says so.
+#[inline]
 pub(crate) fn owner_of(entry: &Value) -> Option<Key> {
     Annexed::of(entry.as_bytes())?.links().next()
 }

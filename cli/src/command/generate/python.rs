@@ -216,6 +216,11 @@ impl Writer<'_> {
                 &format!("{}, {}", self.outer(&table.key), self.outer(&table.row)),
             ));
         }
+        let consume = Vec::from_iter(interface.feeds.iter().map(|feed| {
+            let (name, key, row) = (quoted(feed.name), self.outer(&feed.key), self.outer(&feed.row));
+            let batches = generator(&format!("plimsoll.{prefix}FeedBatch[{key}, {row}]"));
+            format!("feed: typing.Literal[{name}], mark: str | None) -> {batches}")
+        }));
         let refusal = self.refusals([thunks, queries].concat());
 
         self.source += &format!("\n\nclass {prefix}Client(plimsoll.{prefix}Plimsoll):\n{CLIENT}");
@@ -224,6 +229,7 @@ impl Writer<'_> {
         self.method("def", "live", live);
         self.method("def", "subscribe", subscribe);
         self.method("def", "scan", scan);
+        self.method("def", "consume", consume);
         self.method("def", "refusal", refusal);
     }
 

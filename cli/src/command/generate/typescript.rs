@@ -1,6 +1,6 @@
 //! An interface as TypeScript. The client looks its types up in `Api`.
 
-use plimsoll_core::internal::schema::{Definition, Field, Interface, TableTypes, Type};
+use plimsoll_core::internal::schema::{Definition, FeedTypes, Field, Interface, TableTypes, Type};
 
 use super::names::{self, Callable, is_identifier, quoted, union};
 
@@ -38,6 +38,7 @@ pub(super) fn source(interface: &Interface) -> String {
             "tables",
             interface.tables.iter().map(|table| writer.table(table)).collect(),
         ),
+        ("feeds", interface.feeds.iter().map(|feed| writer.feed(feed)).collect()),
     ];
     let parts = parts.iter().filter(|(_, entries)| !entries.is_empty());
     let api = String::from_iter(parts.map(|(part, entries)| format!("  {part}: {{\n{entries}  }};\n")));
@@ -84,6 +85,11 @@ impl Writer<'_> {
         let (name, key, row) = (quoted(table.name), self.of(&table.key), self.of(&table.row));
         let index = union(table.indexes.iter().copied().map(quoted), "never");
         format!("    {name}: {{ key: {key}; row: {row}; index: {index} }};\n")
+    }
+
+    fn feed(self, feed: &FeedTypes) -> String {
+        let (name, key, row) = (quoted(feed.name), self.of(&feed.key), self.of(&feed.row));
+        format!("    {name}: {{ key: {key}; row: {row} }};\n")
     }
 
     fn field(self, field: &Field) -> String {

@@ -256,7 +256,7 @@ pub fn plain_at<'a>(key: &Key, value: &'a Value) -> &'a [u8] {
 }
 
 /// Whether a stored value is a row that no reader sees at `now`.
-#[inline]
+#[inline(always)]
 pub fn is_expired_row(key: &Key, value: &Value, now: Hlc) -> bool {
     has_expired(value, now) && table_in(key.as_bytes()).is_some()
 }

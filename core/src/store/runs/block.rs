@@ -132,12 +132,16 @@ impl Block {
     #[inline]
     pub(super) fn count_while(&self, is_before: impl Fn(&[u8]) -> bool) -> usize {
         let (ends, _) = self.bytes[self.bytes.len() - (self.rows + 1) * NUMBER_BYTES..].as_chunks();
-        count_while(self.rows, |place| {
-            let start = place
-                .checked_sub(1)
-                .map_or(0, |before| u32::from_le_bytes(ends[before]));
-            is_before(self.name_at(start as usize))
-        })
+        count_while(
+            self.rows,
+            #[inline(always)]
+            |place| {
+                let start = place
+                    .checked_sub(1)
+                    .map_or(0, |before| u32::from_le_bytes(ends[before]));
+                is_before(self.name_at(start as usize))
+            },
+        )
     }
 
     /// The key of a row. A search needs nothing else of it.

@@ -343,7 +343,12 @@ impl RunFile {
         let is_begun = |block| is_upto(section.index.name(block), key, at);
         while section.tree.descend(&mut descent, key, is_begun) {}
         let block = self.block(section, descent.place, None)?;
-        let row = block.count_while(|name| is_upto(name, key, at)).checked_sub(1);
+        let row = block
+            .count_while(
+                #[inline(always)]
+                |name| is_upto(name, key, at),
+            )
+            .checked_sub(1);
         Ok(row.filter(|row| block.key(*row) == key).map(|row| (block, row)))
     }
 

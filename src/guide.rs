@@ -25,6 +25,7 @@ macro_rules! page {
         #[doc = "[tables]: crate::guide::tables"]
         #[doc = "[scheduling]: crate::guide::scheduling"]
         #[doc = "[actions]: crate::guide::actions"]
+        #[doc = "[feeds]: crate::guide::feeds"]
         #[doc = "[errors]: crate::guide::errors"]
         #[doc = "[groups]: crate::guide::groups"]
         #[doc = "[reads]: crate::guide::reads"]

@@ -115,6 +115,7 @@
 //! - **Jobs**, which are transactions that run later or repeatedly: [`schedule`], and
 //!   [`guide::scheduling`].
 //! - **Actions**, which call other services after a commit: [`action`], and [`guide::actions`].
+//! - **Feeds**, which keep a copy of a table in another system: [`guide::feeds`].
 //! - **Errors** say whether anything took effect: [`runtime::SubmitError`],
 //!   [`runtime::ReadError`], and [`guide::errors`]. [`limits`] lists every bound.
 //! - **Sharding**: [`guide::groups`].

@@ -185,14 +185,12 @@ class _Batch(Generic[_Key, _Row]):
     """What the sink stores together with the rows, and passes to `consume` next time."""
     starts_over: bool
     """Whether the sink must first forget all that it has, because the whole table follows."""
+    _after: str | None
     _acknowledge: Callable[[str], Coroutine[Any, Any, None]]
 
     def follows(self, stored: str | None) -> bool:
         """Whether a sink with the mark `stored` may apply this. If not, another consumer is ahead."""
-        generation, position, *_ = self.mark.split(".")
-        if stored is None or not stored.startswith(generation + "."):
-            return self.starts_over
-        return int(position, 16) - int(stored.split(".")[1], 16) in (0, 1)
+        return stored == self._after
 
 
 class AsyncFeedBatch(_Batch[_Key, _Row]):
@@ -892,7 +890,9 @@ class AsyncPlimsoll:
                     rows.append((_part(entry, "key", True), _part(entry, "value", True)))
                 else:
                     deleted.append(_part(entry, "key", True))
-            yield AsyncFeedBatch(rows, deleted, batch["mark"], batch["starts_over"], acknowledge)
+            yield AsyncFeedBatch(
+                rows, deleted, batch["mark"], batch["starts_over"], mark, acknowledge
+            )
 
     async def query(self, name: str, arguments: object = None, mode: str = "strict") -> Any:
         """Runs a query function, and returns its output."""

@@ -391,11 +391,11 @@ pub const CONTRIBUTIONS_KEPT_FOR: Duration = Duration::from_secs(30);
 
 const _: () = assert!(APPEND_BYTES_MAX + CONTRIBUTION_BYTES_MAX < FRAME_BYTES_MAX);
 
-/// Feeds of one table that have had a consumer within [`FEED_ABSENCE_MAX`]. Beyond: a further one is
-/// refused.
+/// Feeds of one table that have had a consumer within [`FEED_ABSENCE_MAX`]. Beyond: a further one
+/// is refused.
 pub const FEEDS_OF_TABLE_MAX: usize = 16;
 
-/// Rows in one batch of a feed. A batch of large rows ends after about half a mebibyte.
+/// Rows in one batch of a feed. A batch of large rows ends with one page of a read.
 pub const FEED_BATCH_ROWS_MAX: usize = 1_000;
 
 /// For how long a feed collects changes without a consumer. Beyond: it drops them, and starts over.

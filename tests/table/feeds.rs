@@ -67,7 +67,7 @@ impl Sink {
 
     async fn take(&mut self, feed: &mut FeedConsumer<u64, String>, acknowledges: bool) {
         let batch = timeout(PATIENCE, feed.next()).await.expect("a change is lost").unwrap();
-        assert!(batch.mark.follows(self.mark.as_ref()));
+        assert!(batch.follows(self.mark.as_ref()));
         if batch.starts_over {
             self.rows.clear();
             self.starts += 1;
@@ -215,7 +215,7 @@ async fn a_consumer_yields_to_its_successor_and_an_outdated_sink_starts_over() {
         database.submit(&note(0..2, text, false)).await.unwrap();
         sink.catch_up(&database).await;
     }
-    assert!(!delayed.mark.follows(sink.mark.as_ref()));
+    assert!(!delayed.follows(sink.mark.as_ref()));
     assert!(matches!(delayed.acknowledge().await, Err(FeedError::Superseded(_))));
     assert!(matches!(idle.next().await, Err(FeedError::Superseded(_))));
     outdated.catch_up(&database).await;

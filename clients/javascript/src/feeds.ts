@@ -19,14 +19,6 @@ interface Next<Entry> {
   continues: boolean;
 }
 
-/** A mark begins with its generation and its position, in hexadecimal between dots. */
-function follows(mark: string, stored: string | null | undefined): boolean {
-  const [generation, position = ""] = mark.split(".");
-  const [storedGeneration, storedPosition = ""] = stored?.split(".") ?? [];
-  if (generation !== storedGeneration) return position === "1";
-  return [0, 1].includes(parseInt(position, 16) - parseInt(storedPosition, 16));
-}
-
 /** Only the first request has a deadline. */
 export async function* batches<Entry>(
   source: FeedSource<Entry>,
@@ -46,6 +38,7 @@ export async function* batches<Entry>(
     }
   };
   for (let hasBegun = false; !closed.aborted; hasBegun = true) {
+    const after = mark;
     const answer = (await source.post("next", { mark, continues }, closed).catch((error: unknown) => {
       if (!closed.aborted && (!hasBegun || isFinal(error))) throw error;
     })) as Next<Entry> | undefined;
@@ -64,7 +57,7 @@ export async function* batches<Entry>(
       deleted: entries.filter(([, row]) => row === undefined).map(([key]) => key),
       mark: batch.mark,
       startsOver: batch.starts_over,
-      follows: (stored) => follows(batch.mark, stored),
+      follows: (stored) => (stored ?? null) === after,
       acknowledge: () => acknowledge(batch.mark),
     };
   }

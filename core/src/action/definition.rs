@@ -27,8 +27,9 @@ pub trait Action: Serialize + DeserializeOwned + Send + 'static {
     const ATTEMPTS: u32 = 20;
     /// An attempt that takes longer is dropped, and counts as failed.
     const TIMEOUT: Duration = Duration::from_secs(30);
-    /// The pause after the first failed attempt. It doubles with each further one up to ten minutes,
-    /// and up to a quarter is added so that actions which fail together do not return together.
+    /// The pause after the first failed attempt. It doubles with each further one up to ten
+    /// minutes, and up to a quarter is added so that actions which fail together do not return
+    /// together.
     const BACKOFF: Duration = Duration::from_secs(1);
     /// Makes the transaction that takes the result, if there is one.
     #[allow(clippy::type_complexity, reason = "an alias would be a further public name")]
@@ -112,8 +113,8 @@ impl<'a, S> Run<'a, S> {
         self.state
     }
 
-    /// The [`ActionId`] as text, which is the same in every attempt, also after a restore. Give it to
-    /// the other service as its idempotency key.
+    /// The [`ActionId`] as text, which is the same in every attempt, also after a restore. Give it
+    /// to the other service as its idempotency key.
     pub fn key(&self) -> &str {
         &self.key
     }
@@ -156,8 +157,8 @@ pub enum Failed {
     /// It returned [`ActionError::Fail`] with this text.
     #[error("{0}")]
     Refused(String),
-    /// Its attempts are used up, or its output cannot be stored. It may have had its effect. The text
-    /// is the last error.
+    /// Its attempts are used up, or its output cannot be stored. It may have had its effect. The
+    /// text is the last error.
     #[error("the outcome is unknown: {0}")]
     Unknown(String),
 }

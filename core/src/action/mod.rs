@@ -9,8 +9,8 @@ pub(crate) mod steps;
 pub use crate::thunk::action_queue::{ActionId, Pending};
 pub use definition::{Action, ActionError, Failed, Run};
 /// The function takes a [`Run`] and the arguments, and returns a `Result` with an [`ActionError`].
-/// As with a thunk, the attribute makes a type with the function's name in `UpperCamelCase`, and the
-/// function then returns a value of that type. All options may be left out:
+/// As with a thunk, the attribute makes a type with the function's name in `UpperCamelCase`, and
+/// the function then returns a value of that type. All options may be left out:
 ///
 /// | option | default |
 /// |---|---|

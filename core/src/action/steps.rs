@@ -2,7 +2,8 @@
 //!
 //! The transaction that takes a result also removes the action, which is why a result is committed
 //! once however often the action runs. Leases only keep workers from repeating each other's work.
-//! Tests: `tests/table/actions.rs`, and under faults `cli/tests/actions/` and `sim/tests/actions.rs`.
+//! Tests: `tests/table/actions.rs`, and under faults `cli/tests/actions/` and
+//! `sim/tests/actions.rs`.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -294,8 +295,8 @@ fn park(tx: &mut Evaluation<'_>, (id, mut action): (ActionId, Pending), error: S
 }
 
 impl Registry {
-    /// Adds an action, and the thunk of its `then` unless that is registered already. The nodes need
-    /// it, and so does each handle that runs a worker for it.
+    /// Adds an action, and the thunk of its `then` unless that is registered already. The nodes
+    /// need it, and so does each handle that runs a worker for it.
     ///
     /// # Errors
     ///

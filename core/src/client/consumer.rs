@@ -106,6 +106,11 @@ impl Consumer {
         &self.name
     }
 
+    /// Whether this is the mark after which it goes on.
+    pub fn is_at(&self, mark: Option<&FeedMark>) -> bool {
+        self.mark.as_ref() == mark.map(|mark| &mark.0)
+    }
+
     /// Notes that the sink has a batch, and returns the acknowledgement. If that gets lost, the
     /// next look repeats it.
     pub fn on_applied(&mut self, mark: FeedMark) -> Advance {

@@ -17,7 +17,8 @@ pub(crate) enum Kind {
     States = b'S',
     /// The last order to a group's executor.
     Order = b'O',
-    /// The executor writes trackers and markers outside of any footprint, so no thunk may read them.
+    /// The executor writes trackers and markers outside of any footprint, so no thunk may read
+    /// them.
     Tracker = b'T',
     Marker = b'M',
 }

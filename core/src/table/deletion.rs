@@ -32,8 +32,8 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
     /// there are. The range is one of this table or of one of its indexes.
     ///
     /// The job exists only if this transaction commits, and passes the range once, in batches. Rows
-    /// stay visible until it reaches them. A row that is written into the range meanwhile may or may
-    /// not be deleted, so do not use the range again.
+    /// stay visible until it reaches them. A row that is written into the range meanwhile may or
+    /// may not be deleted, so do not use the range again.
     ///
     /// # Errors
     ///

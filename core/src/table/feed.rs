@@ -116,15 +116,6 @@ impl FeedMark {
     pub fn position(&self) -> u64 {
         self.0.batch.position
     }
-
-    /// Whether a sink that has stored the mark `stored` may apply the batch with this mark. That
-    /// keeps out a delayed consumer whose work another one has taken over.
-    pub fn follows(&self, stored: Option<&Self>) -> bool {
-        match stored.filter(|stored| stored.generation() == self.generation()) {
-            Some(stored) => matches!(self.position().checked_sub(stored.position()), Some(0 | 1)),
-            None => self.position() == 1,
-        }
-    }
 }
 
 /// The generation, the position, the content and a checksum, in hexadecimal between dots.

@@ -64,7 +64,8 @@ pub struct Registry {
     tables: Vec<Arc<dyn Maintenance>>,
     /// The indexes that were registered like tables, each with the table that maintains it.
     index_owners: BTreeMap<&'static str, &'static str>,
-    /// The registered feeds, each with the name of its table and the description of that one's keys.
+    /// The registered feeds, each with the name of its table and the description of that one's
+    /// keys.
     pub(crate) feeds: BTreeMap<&'static str, (&'static str, Vec<u8>)>,
     build: Option<Build>,
     shared_indexes: Option<super::evaluation::SharedIndexes>,

@@ -51,9 +51,9 @@ impl Evaluation<'_> {
         self.schedule_recurring(name, None, period, thunk)
     }
 
-    /// Like [`schedule_every`](Evaluation::schedule_every), at `first` and at whole periods after it.
-    /// Those of these times that have passed are left out, so any past 03:00 with a period of a day
-    /// means every day at 03:00.
+    /// Like [`schedule_every`](Evaluation::schedule_every), at `first` and at whole periods after
+    /// it. Those of these times that have passed are left out, so any past 03:00 with a period of a
+    /// day means every day at 03:00.
     ///
     /// A job of this `name` and period keeps its next time if that is one of these and has come, so
     /// a call at every start loses no run that is overdue.

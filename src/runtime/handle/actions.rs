@@ -27,7 +27,8 @@ const LOG_TARGET: &str = "plimsoll::action";
 
 /// The pause after a call to the database has failed.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// The pause after a lease that got nothing, because another worker was first or this clock is ahead.
+/// The pause after a lease that got nothing, because another worker was first or this clock is
+/// ahead.
 const EMPTY_LEASE_PAUSE: Duration = Duration::from_millis(20);
 /// The longest sleep, since the time may step meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(5);
@@ -72,8 +73,8 @@ pub enum WorkerError {
 }
 
 impl Plimsoll {
-    /// Makes a worker for [actions](crate::guide::actions), which lends `state` to each attempt. Any
-    /// number of workers may serve the same actions, on any kind of handle.
+    /// Makes a worker for [actions](crate::guide::actions), which lends `state` to each attempt.
+    /// Any number of workers may serve the same actions, on any kind of handle.
     pub fn worker<S: Send + Sync + 'static>(&self, state: S) -> ActionWorker<S> {
         ActionWorker {
             database: self.clone(),
@@ -333,7 +334,8 @@ async fn commit<A: Action>(database: &Plimsoll, report: Report) -> Result<(), Su
         } else if is_deferred {
             return Err(error);
         }
-        // `then` may be the cause of a refusal or a timeout too, as when it needs an unfinished index.
+        // `then` may be the cause of a refusal or a timeout too, as when it needs an unfinished
+        // index.
         step = Step::Defer(report.clone());
     }
 }

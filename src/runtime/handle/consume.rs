@@ -123,6 +123,12 @@ impl<K: TableKey, V: DeserializeOwned> FeedConsumer<K, V> {
 }
 
 impl<K, V> FeedBatch<'_, K, V> {
+    /// Whether `stored` is the mark after which this batch was read. If the sink has another one,
+    /// a second consumer has written to it, and this batch must not be applied.
+    pub fn follows(&self, stored: Option<&FeedMark>) -> bool {
+        self.source.consumer.is_at(stored)
+    }
+
     /// Tells the feed that the sink has stored the rows and the mark durably.
     ///
     /// # Errors

@@ -216,7 +216,8 @@ impl Snapshot {
         self.database.count(ReadMode::At(self.at), table, scan).await
     }
 
-    /// Returns the keys of the rows that [`rows_by`](Self::rows_by) finds, without loading those rows.
+    /// Returns the keys of the rows that [`rows_by`](Self::rows_by) finds, without loading those
+    /// rows.
     ///
     /// # Errors
     ///

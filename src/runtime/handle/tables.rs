@@ -161,7 +161,8 @@ impl Plimsoll {
         Ok(self.scan_keys(mode, table, scan, false).await?.count())
     }
 
-    /// Returns the keys of the rows that [`rows_by`](Self::rows_by) finds, without loading those rows.
+    /// Returns the keys of the rows that [`rows_by`](Self::rows_by) finds, without loading those
+    /// rows.
     ///
     /// # Errors
     ///

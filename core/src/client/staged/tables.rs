@@ -114,7 +114,8 @@ impl Stage {
         Ok(self.scan_keys(KeyScan::new(table, scan, false)).await?.count())
     }
 
-    /// Returns the keys of the rows that [`rows_by`](Self::rows_by) finds, without loading those rows.
+    /// Returns the keys of the rows that [`rows_by`](Self::rows_by) finds, without loading those
+    /// rows.
     ///
     /// # Errors
     ///

@@ -1,4 +1,5 @@
-//! The meters of a registry's functions. Each lies beside its code, so a run needs no second lookup.
+//! The meters of a registry's functions. Each lies beside its code, so a run needs no second
+//! lookup.
 
 use std::ops::Deref;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! A deserializer that leads a type along a path to one of its parts, and notes what that asks for.
 //!
 //! A struct is given only the field on the path, so a field that refuses made-up values hides no
-//! other. Values are made up only where serde leaves no choice: for the earlier elements of a tuple,
-//! for the key of a map, and to learn which fields are required.
+//! other. Values are made up only where serde leaves no choice: for the earlier elements of a
+//! tuple, for the key of a map, and to learn which fields are required.
 
 use std::any::type_name;
 use std::collections::{BTreeMap, BTreeSet};

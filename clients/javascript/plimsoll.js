@@ -238,18 +238,16 @@ Failed))return error instanceof Error&&isUnsent(error.cause);const{outcome}=erro
 "aborted")return!error.message.startsWith("the transaction id has expired");const status=error.status??
 0;return outcome==="refused"||outcome===void 0&&status>=400&&status<500}function isFromFuture(error){
 const isAborted=error instanceof Failed&&error.answer.outcome==="aborted";return isAborted&&error.message.
-startsWith("the transaction id was created")}var PAUSE_MIN_MS=5;var PAUSE_MAX_MS=200;function follows(mark,stored){const[generation,position=""]=mark.
-split(".");const[storedGeneration,storedPosition=""]=stored?.split(".")??[];if(generation!==storedGeneration)
-return position==="1";return[0,1].includes(parseInt(position,16)-parseInt(storedPosition,16))}async function*batches(source,mark,closed){
-let[continues,pause]=[false,PAUSE_MIN_MS];const acknowledge=async applied=>{[mark,continues]=[applied,
-true];for(;;){try{await source.post("acknowledge",{mark});return}catch(error){if(isFinal(error)||closed.
-aborted)throw error}}};for(let hasBegun=false;!closed.aborted;hasBegun=true){const answer=await source.
-post("next",{mark,continues},closed).catch(error=>{if(!closed.aborted&&(!hasBegun||isFinal(error)))throw error});
-if(!answer)continue;const{batch}=answer;continues=answer.continues;if(!batch){await new Promise(resolve=>setTimeout(
-resolve,pause));pause=Math.min(2*pause,PAUSE_MAX_MS);continue}pause=PAUSE_MIN_MS;const entries=batch.
-rows.map(entry=>source.decode(entry));yield{rows:entries.filter(([,row])=>row!==void 0),deleted:entries.
-filter(([,row])=>row===void 0).map(([key])=>key),mark:batch.mark,startsOver:batch.starts_over,follows:stored=>follows(
-batch.mark,stored),acknowledge:()=>acknowledge(batch.mark)}}}var HEDGE_MIN_MS=200;var BACKOFF_MIN_MS=20;var BACKOFF_MAX_MS=250;var STREAM_BACKOFF_MAX_MS=2e3;var Racer=class{#latencies=new Array(
+startsWith("the transaction id was created")}var PAUSE_MIN_MS=5;var PAUSE_MAX_MS=200;async function*batches(source,mark,closed){let[continues,pause]=[
+false,PAUSE_MIN_MS];const acknowledge=async applied=>{[mark,continues]=[applied,true];for(;;){try{await source.
+post("acknowledge",{mark});return}catch(error){if(isFinal(error)||closed.aborted)throw error}}};for(let hasBegun=false;!closed.
+aborted;hasBegun=true){const after=mark;const answer=await source.post("next",{mark,continues},closed).
+catch(error=>{if(!closed.aborted&&(!hasBegun||isFinal(error)))throw error});if(!answer)continue;const{
+batch}=answer;continues=answer.continues;if(!batch){await new Promise(resolve=>setTimeout(resolve,pause));
+pause=Math.min(2*pause,PAUSE_MAX_MS);continue}pause=PAUSE_MIN_MS;const entries=batch.rows.map(entry=>source.
+decode(entry));yield{rows:entries.filter(([,row])=>row!==void 0),deleted:entries.filter(([,row])=>row===
+void 0).map(([key])=>key),mark:batch.mark,startsOver:batch.starts_over,follows:stored=>(stored??null)===
+after,acknowledge:()=>acknowledge(batch.mark)}}}var HEDGE_MIN_MS=200;var BACKOFF_MIN_MS=20;var BACKOFF_MAX_MS=250;var STREAM_BACKOFF_MAX_MS=2e3;var Racer=class{#latencies=new Array(
 16).fill(0);#hedgeMs(deadlineMs){const usual=[...this.#latencies].sort((a,b)=>b-a)[3]??0;return Math.
 max(HEDGE_MIN_MS,Math.min(2*usual,deadlineMs/4))}async run({nodes,deadlineMs,attempt,isFinal:isFinal2,
 timedOut,closed}){let nextStart=performance.now();const end=nextStart+deadlineMs;const hedge=this.#hedgeMs(

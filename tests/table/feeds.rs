@@ -214,8 +214,8 @@ async fn a_consumer_yields_to_its_successor_and_an_outdated_sink_starts_over() {
     for text in ["b", "c"] {
         database.submit(&note(0..2, text, false)).await.unwrap();
         sink.catch_up(&database).await;
+        assert!(!delayed.follows(sink.mark.as_ref()));
     }
-    assert!(!delayed.follows(sink.mark.as_ref()));
     assert!(matches!(delayed.acknowledge().await, Err(FeedError::Superseded(_))));
     assert!(matches!(idle.next().await, Err(FeedError::Superseded(_))));
     outdated.catch_up(&database).await;

@@ -66,6 +66,8 @@ __all__ = [
 
 # The shortest wait, in seconds, before a request also goes to the next node.
 _HEDGE_MIN = 0.2
+# The same for a feed, whose requests each take several reads and perhaps a commit.
+_FEED_HEDGE_MIN = 2.0
 # The first and the longest pause before a node that has failed is asked again.
 _BACKOFF_MIN, _BACKOFF_MAX = 0.02, 0.25
 # The same for streams, whose clients keep trying throughout an outage.
@@ -388,17 +390,19 @@ class _Nodes:
         """Makes this node the last one to be asked."""
         self._origins.sort(key=lambda origin: origin == node)
 
-    def _hedge(self) -> float:
+    def _hedge(self, least: float) -> float:
         # Follows the latency, lest a distant or busy cluster get every request several times.
-        return max(_HEDGE_MIN, min(2 * sorted(self._latencies)[-4], self.deadline / 4))
+        return max(_HEDGE_MIN, min(max(least, 2 * sorted(self._latencies)[-4]), self.deadline / 4))
 
     def silence(self) -> Failed:
         return Failed(None, {"reason": f"no node answers within {self.deadline:g} s"})
 
-    async def race(self, attempt: Callable[[str], Awaitable[_T]], backoff_max: float) -> _T:
+    async def race(
+        self, attempt: Callable[[str], Awaitable[_T]], backoff_max: float, hedge_min: float = 0
+    ) -> _T:
         """Returns the first result. Raises the first final failure, or the last at the deadline."""
         now = next_start = time.monotonic()
-        end, hedge = now + self.deadline, self._hedge()
+        end, hedge = now + self.deadline, self._hedge(hedge_min)
         due = dict.fromkeys(self._origins, now)
         backoff = dict.fromkeys(due, _BACKOFF_MIN)
         running: dict[asyncio.Future[_T], tuple[str, float]] = {}
@@ -870,7 +874,9 @@ class AsyncPlimsoll:
                 url = f"{node}/v1/feeds/{quote(feed, safe='')}/{step}"
                 return _expect(await self._http.post(url, json=body), "continues")
 
-            return await (self._outlast(attempt) if has_begun else self._race(attempt))
+            if has_begun:
+                return await self._outlast(attempt, _FEED_HEDGE_MIN)
+            return await self._race(attempt, hedge_min=_FEED_HEDGE_MIN)
 
         async def acknowledge(applied: str) -> None:
             nonlocal mark, continues
@@ -990,10 +996,13 @@ class AsyncPlimsoll:
             raise RuntimeError("the client is closed")
 
     async def _race(
-        self, attempt: Callable[[str], Awaitable[_T]], backoff_max: float = _BACKOFF_MAX
+        self,
+        attempt: Callable[[str], Awaitable[_T]],
+        backoff_max: float = _BACKOFF_MAX,
+        hedge_min: float = 0,
     ) -> _T:
         self._check_open()
-        return await self._nodes.race(attempt, backoff_max)
+        return await self._nodes.race(attempt, backoff_max, hedge_min)
 
     def _serve(self, subscription: _Subscription) -> Callable[[], None]:
         """Serves a subscription until the returned function is called."""
@@ -1046,11 +1055,11 @@ class AsyncPlimsoll:
                 return
             query.update(after=page["next"], mode="at:" + page["at"])
 
-    async def _outlast(self, attempt: Callable[[str], Awaitable[_T]]) -> _T:
+    async def _outlast(self, attempt: Callable[[str], Awaitable[_T]], hedge_min: float = 0) -> _T:
         """Like `_race`, without a deadline."""
         while True:
             try:
-                return await self._race(attempt, _STREAM_BACKOFF_MAX)
+                return await self._race(attempt, _STREAM_BACKOFF_MAX, hedge_min)
             except Failed as failed:
                 if _is_final(failed):
                     raise

@@ -87,6 +87,12 @@ def started(directory, nodes, groups):
     return Cluster(directory, nodes, groups=groups, binary=forum, environment=lambda _: build)
 
 
+def has_switched(cluster):
+    status = subprocess.run(cluster.command("status", "--json"), capture_output=True, check=False)
+    build = status.returncode == 0 and json.loads(status.stdout)["nodes"][0]["build"]
+    return build and build["id"] == build["active"]
+
+
 def is_beyond_retention(db, timestamp):
     pin(db, [ROWS + 500], "tick")
     time.sleep(1)
@@ -110,14 +116,15 @@ def test_the_copy_ends_up_equal(tmp_path, nodes, groups):
             generation = sink.generation()
             # The build that is rolled back to does not know the feed.
             for build, more in ("second", {}), ("first", {"FORUM_FIRST": "1"}):
-                for node in range(nodes):
+                # Zone by zone, so that one build always has a node in every group.
+                for node in sorted(range(nodes), key=lambda node: node % 3):
                     with sink.consuming(cluster):
                         sink.progresses()
                         cluster.processes[node].kill()
                         sink.progresses()
                         cluster.restart(node, PLIMSOLL_BUILD_NAME=build, **more)
                         cluster.wait_until_ready()
-                print(json.loads(run(*cluster.command("status", "--json"))))
+                eventually(lambda: has_switched(cluster), "the new build is active")
         with sink.consuming(cluster):
             sink.reaches(db)
             # The second is in a later round than all markers that the writers have left.

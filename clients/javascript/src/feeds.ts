@@ -3,6 +3,8 @@
 import type { FeedBatch } from "./plimsoll.js";
 import { isFinal } from "./responses.js";
 
+/** Each request takes several reads and perhaps a commit, so a second node is asked only this late. */
+export const FEED_HEDGE_MIN_MS = 2000;
 /** While a feed has nothing, the pause between two requests doubles from the first to the second. */
 const PAUSE_MIN_MS = 5;
 const PAUSE_MAX_MS = 200;

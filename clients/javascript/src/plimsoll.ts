@@ -12,7 +12,7 @@
 import { Clock, timeOf } from "./clock.js";
 import { closable } from "./closable.js";
 import { EventReader } from "./events.js";
-import { batches } from "./feeds.js";
+import { batches, FEED_HEDGE_MIN_MS } from "./feeds.js";
 import { hex, parse, stringify } from "./json.js";
 import { BACKOFF_MIN_MS, Racer } from "./race.js";
 import { expectJson, failureOf, hadNoEffect, isFinal, isFromFuture } from "./responses.js";
@@ -402,7 +402,7 @@ export class Plimsoll<Api = unknown> {
       const request = { method: "POST", body: JSON.stringify(body), headers: { "Content-Type": "application/json" } };
       const attempt = async (node: string, signal: AbortSignal) =>
         expectJson(await this.#request(node + path, { ...request, signal }), "continues");
-      return this.#race(attempt, closed);
+      return this.#race(attempt, closed, FEED_HEDGE_MIN_MS);
     };
     return closable(signal, (closed) => batches({ post, decode }, mark ?? null, closed));
   }
@@ -522,9 +522,9 @@ export class Plimsoll<Api = unknown> {
     return new Failed(null, { reason: `no node answers within ${String(this.deadlineMs)} ms${why}` });
   }
 
-  #race<T>(attempt: (node: string, signal: AbortSignal) => Promise<T>, closed?: AbortSignal): Promise<T> {
+  #race<T>(attempt: (node: string, signal: AbortSignal) => Promise<T>, closed?: AbortSignal, hedgeMinMs = 0): Promise<T> {
     const { nodes, deadlineMs } = this;
-    return this.#racer.run({ nodes, deadlineMs, attempt, isFinal, timedOut: (last) => this.#failure(last), closed });
+    return this.#racer.run({ nodes, deadlineMs, attempt, isFinal, timedOut: (last) => this.#failure(last), closed, hedgeMinMs });
   }
 
   #leave(node: string): void {

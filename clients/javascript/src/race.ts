@@ -18,6 +18,8 @@ export interface Race<T> {
   timedOut: (last: unknown) => Error;
   /** Given for a stream, whose subscriber may leave. It ends the race as the deadline does. */
   closed?: AbortSignal | undefined;
+  /** A longer wait before the next node is asked, for a costly request. */
+  hedgeMinMs: number;
 }
 
 /**
@@ -30,16 +32,16 @@ export class Racer {
   readonly #latencies = new Array<number>(16).fill(0);
 
   /** Follows the latency, lest a distant or busy cluster get every request several times. */
-  #hedgeMs(deadlineMs: number): number {
+  #hedgeMs(deadlineMs: number, least: number): number {
     const usual = [...this.#latencies].sort((a, b) => b - a)[3] ?? 0;
-    return Math.max(HEDGE_MIN_MS, Math.min(2 * usual, deadlineMs / 4));
+    return Math.max(HEDGE_MIN_MS, Math.min(Math.max(least, 2 * usual), deadlineMs / 4));
   }
 
   /** Resolves to the first result. Rejects with the first final failure, or at the deadline. */
-  async run<T>({ nodes, deadlineMs, attempt, isFinal, timedOut, closed }: Race<T>): Promise<T> {
+  async run<T>({ nodes, deadlineMs, attempt, isFinal, timedOut, closed, hedgeMinMs }: Race<T>): Promise<T> {
     let nextStart = performance.now();
     const end = nextStart + deadlineMs;
-    const hedge = this.#hedgeMs(deadlineMs);
+    const hedge = this.#hedgeMs(deadlineMs, hedgeMinMs);
     const targets = nodes.map((node) => ({ node, due: nextStart, backoff: BACKOFF_MIN_MS, open: 0 }));
     const running = new Set<AbortController>();
     const decided: { node: string; began: number; control: AbortController; result: Promise<T> }[] = [];

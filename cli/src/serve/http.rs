@@ -3,7 +3,6 @@
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::AsFd;
 
 use futures_util::future::{pending, select_all};
 use plimsoll::Plimsoll;
@@ -39,9 +38,21 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
         SocketAddr::V6(_) => TcpSocket::new_v6()?,
     };
+    // On Windows this option would let a node take an address that another process listens on.
+    #[cfg(unix)]
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
+}
+
+fn duplicate(listener: &TcpListener) -> io::Result<TcpListener> {
+    #[cfg(unix)]
+    let socket = std::os::fd::AsFd::as_fd(listener);
+    #[cfg(windows)]
+    let socket = std::os::windows::io::AsSocket::as_socket(listener);
+    let listener = std::net::TcpListener::from(socket.try_clone_to_owned()?);
+    listener.set_nonblocking(true)?;
+    TcpListener::from_std(listener)
 }
 
 /// Opens the addresses of the settings. Returns an error if one is in use, or if no client could
@@ -93,10 +104,8 @@ impl Interim {
 pub(super) fn answer_while_opening(ends: &[Open], credentials: &Credentials) -> Result<Interim, Failure> {
     let mut servers = JoinSet::new();
     for end in ends {
-        let socket = end.listener.as_fd().try_clone_to_owned();
-        let listener = socket.and_then(|socket| TcpListener::from_std(socket.into()));
-        let listener =
-            listener.map_err(|error| Failure::Failed(format!("cannot serve HTTP at {}: {error}", end.address)))?;
+        let listener = duplicate(&end.listener)
+            .map_err(|error| Failure::Failed(format!("cannot serve HTTP at {}: {error}", end.address)))?;
         match end.is_tls.then(|| credentials.tls()) {
             None => drop(servers.spawn(serve(listener, while_opening()))),
             Some(Some(tls)) => drop(servers.spawn(serve_tls(listener, tls, while_opening()))),

@@ -238,34 +238,34 @@ Failed))return error instanceof Error&&isUnsent(error.cause);const{outcome}=erro
 "aborted")return!error.message.startsWith("the transaction id has expired");const status=error.status??
 0;return outcome==="refused"||outcome===void 0&&status>=400&&status<500}function isFromFuture(error){
 const isAborted=error instanceof Failed&&error.answer.outcome==="aborted";return isAborted&&error.message.
-startsWith("the transaction id was created")}var PAUSE_MIN_MS=5;var PAUSE_MAX_MS=200;async function*batches(source,mark,closed){let[continues,pause]=[
-false,PAUSE_MIN_MS];const acknowledge=async applied=>{[mark,continues]=[applied,true];for(;;){try{await source.
-post("acknowledge",{mark});return}catch(error){if(isFinal(error)||closed.aborted)throw error}}};for(let hasBegun=false;!closed.
-aborted;hasBegun=true){const after=mark;const answer=await source.post("next",{mark,continues},closed).
-catch(error=>{if(!closed.aborted&&(!hasBegun||isFinal(error)))throw error});if(!answer)continue;const{
-batch}=answer;continues=answer.continues;if(!batch){await new Promise(resolve=>setTimeout(resolve,pause));
-pause=Math.min(2*pause,PAUSE_MAX_MS);continue}pause=PAUSE_MIN_MS;const entries=batch.rows.map(entry=>source.
-decode(entry));yield{rows:entries.filter(([,row])=>row!==void 0),deleted:entries.filter(([,row])=>row===
-void 0).map(([key])=>key),mark:batch.mark,startsOver:batch.starts_over,follows:stored=>(stored??null)===
-after,acknowledge:()=>acknowledge(batch.mark)}}}var HEDGE_MIN_MS=200;var BACKOFF_MIN_MS=20;var BACKOFF_MAX_MS=250;var STREAM_BACKOFF_MAX_MS=2e3;var Racer=class{#latencies=new Array(
-16).fill(0);#hedgeMs(deadlineMs){const usual=[...this.#latencies].sort((a,b)=>b-a)[3]??0;return Math.
-max(HEDGE_MIN_MS,Math.min(2*usual,deadlineMs/4))}async run({nodes,deadlineMs,attempt,isFinal:isFinal2,
-timedOut,closed}){let nextStart=performance.now();const end=nextStart+deadlineMs;const hedge=this.#hedgeMs(
-deadlineMs);const targets=nodes.map(node=>({node,due:nextStart,backoff:BACKOFF_MIN_MS,open:0}));const running=new Set;
-const decided=[];let last;let wake;const onClosed=()=>{for(const control of running)control.abort();
-wake?.()};closed?.addEventListener("abort",onClosed);const start=async(target,began)=>{const control=new AbortController;
-running.add(control);target.due=began+hedge*3**++target.open;nextStart=began+hedge;const ended={node:target.
-node,began,control,result:attempt(target.node,control.signal)};try{await ended.result;decided.unshift(
-ended)}catch(error){if(isFinal2(error))decided.push(ended);running.delete(control);last=error;nextStart=
-performance.now();target.open--;target.due=nextStart+target.backoff*(1+Math.random())/2;target.backoff=
-Math.min(2*target.backoff,closed?STREAM_BACKOFF_MAX_MS:BACKOFF_MAX_MS)}wake?.()};try{for(;;){const now=performance.
-now();const[winner]=decided;if(winner){running.delete(winner.control);nodes.push(...nodes.splice(0,nodes.
-indexOf(winner.node)));this.#latencies.shift();this.#latencies.push(now-winner.began);return await winner.
-result}if(!(now<end)||closed?.aborted)throw timedOut(last);const target=targets.reduce((best,other)=>other.
-due<best.due?other:best);const due=Math.max(nextStart,target.due);if(due<=now){void start(target,now);
-continue}await new Promise(resolve=>{const timer=setTimeout(resolve,Math.min(due,end)-now);wake=()=>{
-clearTimeout(timer);resolve()}})}}finally{closed?.removeEventListener("abort",onClosed);for(const control of running)
-control.abort()}}};var LIST_LENGTH_MAX=1e3;var LIST_CHARACTERS_MAX=1<<20;var SHRINK_AFTER_MS=1e3;var STARTING_MS=1e3;var PAUSE_MAX_MS2={
+startsWith("the transaction id was created")}var FEED_HEDGE_MIN_MS=2e3;var PAUSE_MIN_MS=5;var PAUSE_MAX_MS=200;async function*batches(source,mark,closed){
+let[continues,pause]=[false,PAUSE_MIN_MS];const acknowledge=async applied=>{[mark,continues]=[applied,
+true];for(;;){try{await source.post("acknowledge",{mark});return}catch(error){if(isFinal(error)||closed.
+aborted)throw error}}};for(let hasBegun=false;!closed.aborted;hasBegun=true){const after=mark;const answer=await source.
+post("next",{mark,continues},closed).catch(error=>{if(!closed.aborted&&(!hasBegun||isFinal(error)))throw error});
+if(!answer)continue;const{batch}=answer;continues=answer.continues;if(!batch){await new Promise(resolve=>setTimeout(
+resolve,pause));pause=Math.min(2*pause,PAUSE_MAX_MS);continue}pause=PAUSE_MIN_MS;const entries=batch.
+rows.map(entry=>source.decode(entry));yield{rows:entries.filter(([,row])=>row!==void 0),deleted:entries.
+filter(([,row])=>row===void 0).map(([key])=>key),mark:batch.mark,startsOver:batch.starts_over,follows:stored=>(stored??
+null)===after,acknowledge:()=>acknowledge(batch.mark)}}}var HEDGE_MIN_MS=200;var BACKOFF_MIN_MS=20;var BACKOFF_MAX_MS=250;var STREAM_BACKOFF_MAX_MS=2e3;var Racer=class{#latencies=new Array(
+16).fill(0);#hedgeMs(deadlineMs,least){const usual=[...this.#latencies].sort((a,b)=>b-a)[3]??0;return Math.
+max(HEDGE_MIN_MS,Math.min(Math.max(least,2*usual),deadlineMs/4))}async run({nodes,deadlineMs,attempt,
+isFinal:isFinal2,timedOut,closed,hedgeMinMs}){let nextStart=performance.now();const end=nextStart+deadlineMs;
+const hedge=this.#hedgeMs(deadlineMs,hedgeMinMs);const targets=nodes.map(node=>({node,due:nextStart,
+backoff:BACKOFF_MIN_MS,open:0}));const running=new Set;const decided=[];let last;let wake;const onClosed=()=>{
+for(const control of running)control.abort();wake?.()};closed?.addEventListener("abort",onClosed);const start=async(target,began)=>{
+const control=new AbortController;running.add(control);target.due=began+hedge*3**++target.open;nextStart=
+began+hedge;const ended={node:target.node,began,control,result:attempt(target.node,control.signal)};
+try{await ended.result;decided.unshift(ended)}catch(error){if(isFinal2(error))decided.push(ended);running.
+delete(control);last=error;nextStart=performance.now();target.open--;target.due=nextStart+target.backoff*
+(1+Math.random())/2;target.backoff=Math.min(2*target.backoff,closed?STREAM_BACKOFF_MAX_MS:BACKOFF_MAX_MS)}
+wake?.()};try{for(;;){const now=performance.now();const[winner]=decided;if(winner){running.delete(winner.
+control);nodes.push(...nodes.splice(0,nodes.indexOf(winner.node)));this.#latencies.shift();this.#latencies.
+push(now-winner.began);return await winner.result}if(!(now<end)||closed?.aborted)throw timedOut(last);
+const target=targets.reduce((best,other)=>other.due<best.due?other:best);const due=Math.max(nextStart,
+target.due);if(due<=now){void start(target,now);continue}await new Promise(resolve=>{const timer=setTimeout(
+resolve,Math.min(due,end)-now);wake=()=>{clearTimeout(timer);resolve()}})}}finally{closed?.removeEventListener(
+"abort",onClosed);for(const control of running)control.abort()}}};var LIST_LENGTH_MAX=1e3;var LIST_CHARACTERS_MAX=1<<20;var SHRINK_AFTER_MS=1e3;var STARTING_MS=1e3;var PAUSE_MAX_MS2={
 allFailed:2e3,someServed:3e4};var Subscription=class{item;path;update={output:void 0,error:void 0,at:void 0,
 isConnected:false};failure;hasEnded=false;result;#notify;constructor(name,args,notify){const text=stringify2(
 args)??"{}";this.item=`{"query":${JSON.stringify(name)},"arguments":${text}}`;this.path=`/v1/live/${encodeURIComponent(
@@ -376,57 +376,59 @@ next;query.mode="at:"+page.at}}watch(prefix="",after,{signal}={}){return closabl
 prefix,after,closed))}consume(feed,mark,{signal}={}){const post=(step,body,closed)=>{const path=`/v1\
 /feeds/${encodeURIComponent(feed)}/${step}`;const request={method:"POST",body:JSON.stringify(body),headers:{
 "Content-Type":"application/json"}};const attempt=async(node,signal2)=>expectJson(await this.#request(
-node+path,{...request,signal:signal2}),"continues");return this.#race(attempt,closed)};return closable(
-signal,closed=>batches({post,decode},mark??null,closed))}async query(name,args,mode="strict"){const path=`${queryPath(
-name,args)}&mode=${encodeURIComponent(mode)}`;try{return(await this.#fetch("GET",path,"output")).output}catch(error){
-const isAborted=error instanceof Failed&&error.answer.outcome==="aborted";throw isAborted?new Aborted(
-error.status,error.answer):error}}live(name,args,{signal}={}){const outputs=closable(signal,closed=>this.#subscriptions.
-outputs(name,args,this.deadlineMs,closed));return outputs}subscribe(name,args,listener,{signal}={}){
-if(typeof listener!=="function")throw new TypeError("the third argument of `subscribe` must be a fun\
-ction");const subscription=new Subscription(name,args,()=>{listener({...subscription.update})});return this.#subscriptions.
-add(subscription,signal)}nextId(){return idAt(this.#clock.now())}async status(id){return await this.#fetch(
-"GET","/v1/transactions/"+encodeURIComponent(id),"outcome")}async resolve(id){try{const path=`/v1/tr\
-ansactions/${encodeURIComponent(id)}/resolve`;return await this.#fetch("POST",path,"outcome")}catch(error){
-throw error instanceof Failed&&error.status!==400?unknown(id,error):error}}async#request(url,init){const headers=new Headers(
-this.headers);new Headers(init.headers).forEach((value,name)=>{headers.set(name,value)});const response=await fetch(
-url,{...init,headers});this.#clock.learn(response);this.#asksForIds||=response.headers.get("plimsoll\
--ids")==="ask";return response}async#idFor(thunk,args){const body=stringify2({call:thunk,arguments:args})??
-null;const headers={"Content-Type":"application/json"};return this.#race(async(node,signal)=>{const response=await this.#request(
+node+path,{...request,signal:signal2}),"continues");return this.#race(attempt,closed,FEED_HEDGE_MIN_MS)};
+return closable(signal,closed=>batches({post,decode},mark??null,closed))}async query(name,args,mode="\
+strict"){const path=`${queryPath(name,args)}&mode=${encodeURIComponent(mode)}`;try{return(await this.#fetch(
+"GET",path,"output")).output}catch(error){const isAborted=error instanceof Failed&&error.answer.outcome===
+"aborted";throw isAborted?new Aborted(error.status,error.answer):error}}live(name,args,{signal}={}){
+const outputs=closable(signal,closed=>this.#subscriptions.outputs(name,args,this.deadlineMs,closed));
+return outputs}subscribe(name,args,listener,{signal}={}){if(typeof listener!=="function")throw new TypeError(
+"the third argument of `subscribe` must be a function");const subscription=new Subscription(name,args,
+()=>{listener({...subscription.update})});return this.#subscriptions.add(subscription,signal)}nextId(){
+return idAt(this.#clock.now())}async status(id){return await this.#fetch("GET","/v1/transactions/"+encodeURIComponent(
+id),"outcome")}async resolve(id){try{const path=`/v1/transactions/${encodeURIComponent(id)}/resolve`;
+return await this.#fetch("POST",path,"outcome")}catch(error){throw error instanceof Failed&&error.status!==
+400?unknown(id,error):error}}async#request(url,init){const headers=new Headers(this.headers);new Headers(
+init.headers).forEach((value,name)=>{headers.set(name,value)});const response=await fetch(url,{...init,
+headers});this.#clock.learn(response);this.#asksForIds||=response.headers.get("plimsoll-ids")==="ask";
+return response}async#idFor(thunk,args){const body=stringify2({call:thunk,arguments:args})??null;const headers={
+"Content-Type":"application/json"};return this.#race(async(node,signal)=>{const response=await this.#request(
 node+"/v1/ids",{method:"POST",body,headers,signal});if(response.status<400||response.status>=500){return(await expectJson(
 response,"id")).id}await response.body?.cancel();return void 0})}#failure(cause){if(cause instanceof
 Failed)return cause;const why=cause instanceof Error?`: ${String(cause.cause instanceof Error?cause.
 cause:cause)}`:"";return new Failed(null,{reason:`no node answers within ${String(this.deadlineMs)} \
-ms${why}`})}#race(attempt,closed){const{nodes,deadlineMs}=this;return this.#racer.run({nodes,deadlineMs,
-attempt,isFinal,timedOut:last=>this.#failure(last),closed})}#leave(node){this.nodes.sort((a,b)=>Number(
-a===node)-Number(b===node))}#fetch(method,path,field){return this.#race(async(node,signal)=>expectJson(
-await this.#request(node+path,{method,signal}),field))}async#page(query){const parameters=new URLSearchParams(
-{hex:"true",limit:"1000",...query});return await this.#fetch("GET",`/v1/scan?${parameters.toString()}`,
-"entries")}async*#changes(prefix,after,closed){const query=new URLSearchParams({hex:"true",prefix:hex(
-toBytes(prefix))});if(after)query.set("after",after);const connect=async(node,signal)=>{const response=await this.#request(
-`${node}/v1/watch?${query.toString()}`,{signal});if(!response.ok)throw await failureOf(response);return{
-node,reader:await EventReader.open(response)}};for(let hasBegun=false;!closed.aborted;hasBegun=true){
-const opened=await this.#race(connect,closed).catch(error=>{if(!closed.aborted&&(!hasBegun||isFinal(
-error)))throw error});if(!opened)continue;for await(const{id,event,data}of opened.reader.events(closed)){
-const said=data?parse2(data):{};if(event==="end"){const failed=new Failed(said.status??null,said);if(isFinal(
-failed))throw failed;break}if(id)query.set("after",id);if(said.changes)yield{changes:said.changes,place:id??
-""}}this.#leave(opened.node);await new Promise(resolve=>setTimeout(resolve,BACKOFF_MIN_MS))}}async#submit(method,path,body,given){
-const request={method,body:body??null};try{return await this.#submitAs(given??this.nextId(),path,request,
-given==null)}catch(error){if(!(error instanceof Misdated))throw error;return this.#submitAs(this.nextId(),
-path,request,false)}}async#submitAs(id,path,request,isReplaceable){const headers=new Headers({"Idemp\
-otency-Key":id});if(request.method==="POST")headers.set("Content-Type","application/json");const wasBornExpired=this.#clock.
-expiryTest();let inDoubt=0;let early;const send=async(node,signal)=>{inDoubt++;let time;try{const response=await this.#request(
-node+path,{...request,signal,headers});time=isReplaceable?timeOf(response):void 0;return await expectJson(
-response,"timestamp")}catch(error){if(hadNoEffect(error))inDoubt--;if(time!==void 0&&isFromFuture(error))
-early=error;const hasExpired=error instanceof Failed&&error.answer.expired===true;throw hasExpired&&
-time!==void 0&&wasBornExpired(time)?new Misdated(409,error.answer):error}};const sent=[];try{const committed=await this.#race(
-async(node,signal)=>{const attempt=early?Promise.reject(early):send(node,signal);sent.push(attempt);
-return attempt.catch(async error=>{if(early&&error===early)await Promise.allSettled(sent);throw error})});
-this.#doubts.delete(id);return committed}catch(error){if(!(error instanceof Failed)||error instanceof
-Misdated)throw error;if(early&&inDoubt===0&&isFromFuture(error))throw new Misdated(error.status,error.
-answer);const isAborted=error.answer.outcome==="aborted"&&hadNoEffect(error);if(isAborted&&!isFromFuture(
-error)){this.#doubts.delete(id)}else if(inDoubt>0||this.#doubts.has(id)){this.#rememberDoubt(id);throw unknown(
-id,error)}throw isAborted?new Aborted(error.status,error.answer):error}}#rememberDoubt(id){this.#doubts.
-add(id);const[oldest=id]=this.#doubts;if(this.#doubts.size>DOUBTS_MAX)this.#doubts.delete(oldest)}};export{Aborted,Failed,Plimsoll,Unknown,newId,toBytes};
+ms${why}`})}#race(attempt,closed,hedgeMinMs=0){const{nodes,deadlineMs}=this;return this.#racer.run({
+nodes,deadlineMs,attempt,isFinal,timedOut:last=>this.#failure(last),closed,hedgeMinMs})}#leave(node){
+this.nodes.sort((a,b)=>Number(a===node)-Number(b===node))}#fetch(method,path,field){return this.#race(
+async(node,signal)=>expectJson(await this.#request(node+path,{method,signal}),field))}async#page(query){
+const parameters=new URLSearchParams({hex:"true",limit:"1000",...query});return await this.#fetch("G\
+ET",`/v1/scan?${parameters.toString()}`,"entries")}async*#changes(prefix,after,closed){const query=new URLSearchParams(
+{hex:"true",prefix:hex(toBytes(prefix))});if(after)query.set("after",after);const connect=async(node,signal)=>{
+const response=await this.#request(`${node}/v1/watch?${query.toString()}`,{signal});if(!response.ok)
+throw await failureOf(response);return{node,reader:await EventReader.open(response)}};for(let hasBegun=false;!closed.
+aborted;hasBegun=true){const opened=await this.#race(connect,closed).catch(error=>{if(!closed.aborted&&
+(!hasBegun||isFinal(error)))throw error});if(!opened)continue;for await(const{id,event,data}of opened.
+reader.events(closed)){const said=data?parse2(data):{};if(event==="end"){const failed=new Failed(said.
+status??null,said);if(isFinal(failed))throw failed;break}if(id)query.set("after",id);if(said.changes)
+yield{changes:said.changes,place:id??""}}this.#leave(opened.node);await new Promise(resolve=>setTimeout(
+resolve,BACKOFF_MIN_MS))}}async#submit(method,path,body,given){const request={method,body:body??null};
+try{return await this.#submitAs(given??this.nextId(),path,request,given==null)}catch(error){if(!(error instanceof
+Misdated))throw error;return this.#submitAs(this.nextId(),path,request,false)}}async#submitAs(id,path,request,isReplaceable){
+const headers=new Headers({"Idempotency-Key":id});if(request.method==="POST")headers.set("Content-Ty\
+pe","application/json");const wasBornExpired=this.#clock.expiryTest();let inDoubt=0;let early;const send=async(node,signal)=>{
+inDoubt++;let time;try{const response=await this.#request(node+path,{...request,signal,headers});time=
+isReplaceable?timeOf(response):void 0;return await expectJson(response,"timestamp")}catch(error){if(hadNoEffect(
+error))inDoubt--;if(time!==void 0&&isFromFuture(error))early=error;const hasExpired=error instanceof
+Failed&&error.answer.expired===true;throw hasExpired&&time!==void 0&&wasBornExpired(time)?new Misdated(
+409,error.answer):error}};const sent=[];try{const committed=await this.#race(async(node,signal)=>{const attempt=early?
+Promise.reject(early):send(node,signal);sent.push(attempt);return attempt.catch(async error=>{if(early&&
+error===early)await Promise.allSettled(sent);throw error})});this.#doubts.delete(id);return committed}catch(error){
+if(!(error instanceof Failed)||error instanceof Misdated)throw error;if(early&&inDoubt===0&&isFromFuture(
+error))throw new Misdated(error.status,error.answer);const isAborted=error.answer.outcome==="aborted"&&
+hadNoEffect(error);if(isAborted&&!isFromFuture(error)){this.#doubts.delete(id)}else if(inDoubt>0||this.#doubts.
+has(id)){this.#rememberDoubt(id);throw unknown(id,error)}throw isAborted?new Aborted(error.status,error.
+answer):error}}#rememberDoubt(id){this.#doubts.add(id);const[oldest=id]=this.#doubts;if(this.#doubts.
+size>DOUBTS_MAX)this.#doubts.delete(oldest)}};export{Aborted,Failed,Plimsoll,Unknown,newId,toBytes};
 /*! Includes eventsource-parser:
 
 MIT License

@@ -137,7 +137,7 @@ impl FeedCopy {
                 }
                 step
             }
-            Answer::Reply(Reply::Settled(settlement)) => {
+            Answer::Settled(settlement, _) => {
                 let Ok(Ok(advanced)) = output::<Advance>(&settlement.outcome) else {
                     return;
                 };

@@ -93,16 +93,6 @@ def has_switched(cluster):
     return build and build["id"] == build["active"]
 
 
-def is_beyond_retention(db, timestamp):
-    pin(db, [ROWS + 500], "tick")
-    time.sleep(1)
-    try:
-        next(db.watch("notices", timestamp))
-    except Failed as failed:
-        return failed.status == 410
-    return False
-
-
 @pytest.mark.parametrize(("nodes", "groups"), [(3, 1), (6, 2)])
 def test_the_copy_ends_up_equal(tmp_path, nodes, groups):
     sink = Sink(tmp_path / "sink.db")
@@ -136,7 +126,11 @@ def test_the_copy_ends_up_equal(tmp_path, nodes, groups):
         for text in "twice", "changed":
             pin(db, kept[:100], text)
         pin(db, kept[100:120], None)
-        eventually(lambda: is_beyond_retention(db, left_at), "a watch cannot go on")
+        for _ in range(50):
+            time.sleep(1)
+            pin(db, [ROWS + 500], "tick")
+        with pytest.raises(Failed, match="no longer kept"):
+            next(db.watch("notices", left_at))
         with sink.consuming(cluster):
             backed_up = sink.reaches(db)
             assert sorted(sink.log()[before:]) == [*kept[:120], *range(ROWS, ROWS + 10), ROWS + 500]

@@ -158,10 +158,12 @@ impl FeedCopy {
         let table = range_of(&self.consumer.name().table);
         let plain = |(key, value): (&Key, &Value)| (key.clone(), plain_at(key, value).to_vec());
         site.snapshot(at).is_some_and(|all| {
-            let rows = all
-                .iter()
-                .filter(|(key, value)| table.contains(key) && !is_expired_row(key, value, at));
-            rows.map(plain).eq(self.rows.iter().map(plain))
+            // The feed reports an expired row once it is collected, which only a group's fronts do.
+            let counts = |(key, _): &(&Key, &Value)| {
+                table.contains(key) && !all.get(*key).is_some_and(|row| is_expired_row(key, row, at))
+            };
+            let copied = self.rows.iter().filter(counts).map(plain);
+            all.iter().filter(counts).map(plain).eq(copied)
         })
     }
 }

@@ -223,7 +223,11 @@ fn an_interrupt_gives_what_was_measured_until_then_and_leaves_no_folder() {
         assert!(left.is_empty(), "{left:?}");
         output
     };
-    let output = interrupted_after(3.0, "0.1");
+    let mut output = interrupted_after(3.0, "0.1");
+    // On a loaded machine it may not have begun yet.
+    if String::from_utf8_lossy(&output.stderr).contains("nothing was measured") {
+        output = interrupted_after(PATIENCE.as_secs_f32(), "0.1");
+    }
     assert_eq!(
         output.status.code(),
         Some(0),

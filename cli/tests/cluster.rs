@@ -328,7 +328,9 @@ async fn a_node_whose_address_has_changed_is_asked_where_the_others_know_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_majority_the_nodes_are_asked_how_they_stand_and_doubt_is_ended_later() {
     let mut cluster = three().await;
-    cluster.asked(&FIRST, &["put", "a", "1"]).await;
+    // The node that answers has evaluated it, which the snapshot read below needs.
+    cluster.asked(&[1], &["put", "a", "1"]).await;
+    cluster.asked(&[1], &["get", "a"]).await;
     cluster.signal(2, Signal::STOP);
     cluster.kill(3).await;
     // Given one of them, it learns where the others are.

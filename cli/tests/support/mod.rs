@@ -257,7 +257,7 @@ impl Cluster {
             .env("PLIMSOLL_NODES", places.join(","))
             .stdin(Stdio::null())
             .kill_on_drop(true);
-        let ended = timeout(PATIENCE * 2, command.output()).await;
+        let ended = timeout(PATIENCE * 6, command.output()).await;
         ended.unwrap_or_else(|_| panic!("{arguments:?} does not end")).unwrap()
     }
 

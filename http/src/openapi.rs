@@ -175,6 +175,7 @@ mod tests {
                 "/v1/call/{thunk}" => "/v1/call/plimsoll.put@1".to_owned(),
                 "/v1/dry-run/call/{thunk}" => "/v1/dry-run/call/plimsoll.put@1".to_owned(),
                 "/v1/kv/" => "/v1/kv/{key}".to_owned(),
+                route if route.starts_with("/v1/feeds/") => route.to_owned(),
                 route => route.replace("{*key}", "{key}").replace("{name}", "one"),
             };
             assert!(description["paths"][&path].is_object(), "{route}");

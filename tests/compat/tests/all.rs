@@ -2,6 +2,7 @@
 
 mod first;
 mod released;
+#[cfg(unix)]
 mod rolling;
 mod support;
 

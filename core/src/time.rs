@@ -171,6 +171,14 @@ impl Timestamp {
     pub const fn last_at(hlc: Hlc) -> Self {
         Self { hlc, node: NodeId::MAX }
     }
+
+    /// The highest timestamp below this one.
+    pub(crate) fn prev(self) -> Self {
+        match self.node.number().checked_sub(1).map(NodeId::new) {
+            Some(node) => Self { node, ..self },
+            None => Self::last_at(self.hlc.prev()),
+        }
+    }
 }
 
 /// A timestamp of the first node, for tests.

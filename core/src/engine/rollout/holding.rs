@@ -106,7 +106,11 @@ impl Holding {
 
 /// `None` if this node has no sound replica of the group.
 fn own_bound(cx: &Context, group: GroupId) -> Option<ResultBound> {
-    let applied = Timestamp::last_at(cx.holder(group)?.evaluated());
+    let evaluated = Timestamp::last_at(cx.holder(group)?.evaluated());
+    // That covers all records of a time, or none. The node that owes the result of one of them may
+    // be holding an earlier one, and then needs to know that it is applied here.
+    let awaited = cx.applied.awaited.get(&group);
+    let applied = awaited.map_or(evaluated, |(at, _)| at.prev().max(evaluated));
     Some(ResultBound {
         group,
         epoch: cx.root.membership().epoch,

@@ -28,6 +28,10 @@ use crate::time::{Monotonic, Now, WallTime, at};
 use crate::transaction::{Content, Record, ThunkId};
 
 const NOBODY: Trust<'_> = Trust::Nobody(GroupId::ROOT);
+const NOW: Now = Now {
+    wall: WallTime(0),
+    monotonic: Monotonic(0),
+};
 
 /// The context of node 1, which has flushed up to `at(20)` and has the result of `at(9)`.
 fn context(shape: Shape, log: Vec<LogEntry>) -> Context {
@@ -118,14 +122,7 @@ fn while_holding(log: Vec<LogEntry>, epoch: Epoch) -> Vec<Effect<()>> {
             awaits,
         },
     );
-    holding.tend(
-        &cx,
-        Now {
-            wall: WallTime(0),
-            monotonic: Monotonic(0),
-        },
-        &mut effects,
-    );
+    holding.tend(&cx, NOW, &mut effects);
     effects
 }
 
@@ -137,6 +134,30 @@ fn a_bound_releases_only_in_its_own_epoch() {
             .any(|effect| matches!(effect, Effect::Work(Work::Resume)))
     };
     assert!(releases(Epoch::FIRST) && !releases(Epoch::FIRST.next()));
+}
+
+/// Node 3 cannot run its own record until it may apply that of node 2, so silence is a deadlock.
+#[test]
+fn a_member_that_awaits_a_result_vouches_for_the_earlier_records_of_the_same_time() {
+    let [applied, awaited] = [2, 3].map(node).map(|node| Timestamp { node, ..at(25) });
+    let (mut cx, group) = (context(Shape::Whole(three()), Vec::new()), GroupId::ROOT);
+    cx.applied.awaited.insert(group, (awaited, Build::of_hash(7)));
+    let vouches_for = |upto| {
+        let (mut holding, mut effects) = (Holding::default(), Vec::<Effect<()>>::new());
+        let (epoch, awaits) = (Epoch::FIRST, Some(upto));
+        holding.on_bound(
+            node(3),
+            ResultBound {
+                group,
+                epoch,
+                upto,
+                awaits,
+            },
+        );
+        holding.tend(&cx, NOW, &mut effects);
+        !effects.is_empty()
+    };
+    assert!(vouches_for(applied) && !vouches_for(awaited));
 }
 
 #[test]

@@ -88,6 +88,9 @@ struct Signs {
     /// Whether it has resigned. Then its stream will not grow again, and it holds back no other
     /// node.
     has_resigned: bool,
+    /// Whether it was no coordinator when this process began, and has given no sign since. It may
+    /// have been dead for long, and would stall every epoch in which it coordinates.
+    is_unheard: bool,
     /// No earlier time counts as its rest.
     rests_from: Monotonic,
     /// When it was removed from the coordinators, within the last ten minutes.
@@ -118,6 +121,7 @@ impl Signs {
             slept_from: Hlc::ZERO,
             has_moved: false,
             has_resigned: false,
+            is_unheard: false,
             rests_from: now,
             outings: Vec::new(),
             was_gone: false,
@@ -187,6 +191,9 @@ impl Detector {
         self.renew(liveness, membership, now);
         if self.scope != Scope::Borrowed {
             liveness.nodes = Liveness::new(liveness.nodes.keys(), now).nodes;
+            for (node, signs) in self.signs.iter_mut() {
+                signs.is_unheard = *node != self.own && !membership.is_coordinator(*node);
+            }
         }
     }
 
@@ -237,7 +244,7 @@ impl Detector {
             };
             if !membership.is_coordinator(*node) {
                 (signs.seen_at, signs.moved_at) = (known.seen_at, known.moved_at);
-                signs.rests_from = known.rests_from;
+                (signs.rests_from, signs.is_unheard) = (known.rests_from, known.is_unheard);
             }
             if is_put_out {
                 signs.outings.push(now);
@@ -384,7 +391,7 @@ impl Detector {
             // It has hardly restarted since it was removed. So it was not gone, but slow.
             let is_soon = |outing: &Monotonic| now.since(*outing) < profile.suspect_after;
             signs.was_limping |= !signs.was_gone && signs.outings.last().is_some_and(is_soon);
-            signs.seen_at = now;
+            (signs.seen_at, signs.is_unheard) = (now, false);
         }
     }
 
@@ -491,7 +498,7 @@ impl Detector {
             // The root group makes a node rest for long. If groups did so too, each might keep out
             // another front, and no front could issue over them.
             Some(seated) => seated.contains(&node) && rested >= signs.rest(now, profile).min(REST_MIN),
-            None => rested >= signs.rest(now, profile),
+            None => !signs.is_unheard && rested >= signs.rest(now, profile),
         };
         self.signs.get(&node).is_some_and(is_rested)
     }

@@ -384,6 +384,18 @@ fn a_member_that_died_stays_out_and_the_rest_are_a_majority_with_who_rests() {
     );
 }
 
+#[test]
+fn after_a_restart_a_member_must_be_heard_before_it_is_wanted_back() {
+    let (without, profile) = (membership(&[1, 2, 3, 4]), Profile::lan());
+    let mut restarted = Watcher::new(node(1), &without, at(0));
+    restarted.detector.begin(&mut restarted.liveness, &without, at(0));
+    assert_eq!(restarted.wish(&without, false, at(1), &profile), None);
+    let mut next = restarted.succeed(&without, &without, at(2));
+    assert_eq!(next.wish(&without, false, at(3), &profile), None);
+    next.on_heard(node(5), at(4), &profile);
+    assert_eq!(next.wish(&without, false, at(4), &profile), nodes(&[1, 2, 3, 4, 5]));
+}
+
 /// The detectors of node 1 for the root group and for another group. Nodes 1 and 2 are the fronts,
 /// and nodes 1, 4 and 5 the members of that group.
 fn of_process(coordinators: &[u32]) -> (Watcher, Detector, Membership) {

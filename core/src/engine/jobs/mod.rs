@@ -141,6 +141,11 @@ impl Jobs {
                 Some(attempt) => return self.fail(attempt, &refusal, true),
                 None => None,
             },
+            // The process is about to end, and every round until then would be refused too.
+            Reply::Refused(Refusal::Resigned { .. }) => {
+                self.paused_until = now.plus(SLEEP_MAX);
+                return;
+            }
             _ => None,
         };
         match attempt.zip(abort) {

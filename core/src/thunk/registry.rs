@@ -37,7 +37,6 @@ use crate::feed::Advance;
 use crate::key::{Key, Value};
 use crate::limits::{THUNK_NAME_BYTES_MAX, THUNKS_MAX};
 use crate::record::{Header, Kind, Rules, Submitted};
-use crate::table::deletion::DeleteLater;
 use crate::time::Timestamp;
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId, ThunkName, Transaction, hash_of_name};
 use arguments::Arguments;
@@ -280,13 +279,7 @@ impl Registry {
     }
 
     pub(crate) fn without_levels_above(mut self, level: Level) -> Self {
-        self.thunks
-            .retain(|thunk, _| level >= Level::SCHEMAS || !super::needs_stamp(thunk));
-        if level < Level::DELETE_LATER {
-            self.thunks.shift_remove(&ThunkId::of::<DeleteLater>());
-        }
-        self.thunks
-            .retain(|thunk, _| level >= Level::FEEDS || !Advance::is(thunk));
+        self.thunks.retain(|thunk, _| !level.predates(thunk));
         for higher in level.above() {
             self.thunks.shift_remove(&higher.thunk());
         }

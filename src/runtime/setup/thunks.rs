@@ -26,57 +26,42 @@ impl Thunks {
     }
 
     /// Adds a thunk. Does nothing if an earlier one could not be added.
-    pub(crate) fn register<T: Thunk>(&mut self) {
+    /// The first error is kept until the builder opens.
+    fn change(&mut self, change: impl FnOnce(&mut Registry) -> Result<(), RegistryError>) {
         if let Ok(registry) = &mut self.registry
-            && let Err(error) = registry.register::<T>()
+            && let Err(error) = change(registry)
         {
             self.registry = Err(error);
         }
+    }
+
+    pub(crate) fn register<T: Thunk>(&mut self) {
+        self.change(|registry| registry.register::<T>().map(drop));
     }
 
     /// Adds an action.
     pub(crate) fn register_action<A: Action>(&mut self) {
-        if let Ok(registry) = &mut self.registry
-            && let Err(error) = registry.action::<A>()
-        {
-            self.registry = Err(error);
-        }
+        self.change(|registry| registry.action::<A>().map(drop));
     }
 
     /// Adds a query function.
     pub(crate) fn register_query<Q: QueryFn>(&mut self) {
-        if let Ok(registry) = &mut self.registry
-            && let Err(error) = registry.query::<Q>()
-        {
-            self.registry = Err(error);
-        }
+        self.change(|registry| registry.query::<Q>().map(drop));
     }
 
     /// Adds a table.
     pub(crate) fn register_table(&mut self, table: Definition) {
-        if let Ok(registry) = &mut self.registry
-            && let Err(error) = registry.table(table)
-        {
-            self.registry = Err(error);
-        }
+        self.change(|registry| registry.table(table).map(drop));
     }
 
     /// Adds a feed.
     pub(crate) fn register_feed<K, V>(&mut self, feed: Feed<K, V>) {
-        if let Ok(registry) = &mut self.registry
-            && let Err(error) = registry.feed(feed)
-        {
-            self.registry = Err(error);
-        }
+        self.change(|registry| registry.feed(feed).map(drop));
     }
 
     /// Adds several thunks.
     pub(crate) fn register_all<T: ThunkList>(&mut self) {
-        if let Ok(registry) = &mut self.registry
-            && let Err(error) = T::register_in(registry)
-        {
-            self.registry = Err(error);
-        }
+        self.change(T::register_in);
     }
 
     /// [Evaluates all thunks twice](Registry::evaluate_twice), also those that are registered

@@ -7,13 +7,11 @@ use super::vitals::Vitals;
 use crate::engine::call::Call;
 use crate::engine::context::Context;
 use crate::engine::state::snapshot::is_of_data;
-use crate::feed::Advance;
 use crate::limits::ID_AHEAD_MAX;
 use crate::protocol::{ReadMode, Refusal};
 use crate::record::{Header, Submitted};
-use crate::table::deletion::DeleteLater;
 use crate::thunk::job::MAINTENANCE_PREFIX;
-use crate::thunk::{Level, Order, Resolve, Thunk, Wrapped, needs_stamp};
+use crate::thunk::{Level, Order, Resolve, Wrapped};
 use crate::time::Now;
 use crate::transaction::Transaction;
 
@@ -79,14 +77,9 @@ fn check_level(cx: &Context, call: &Call, now: Now) -> Result<(), Refusal> {
         return Ok(());
     };
     let (level, outer) = (cx.level(), &transaction.thunk);
-    let thunk = if level < Level::WRAPPER && Wrapped::is(outer)
-        || level < Level::ORDERS && Order::is_given_by(outer)
-        || level < Level::FEEDS && Advance::is(outer)
-    {
+    let thunk = if level < Level::WRAPPER && Wrapped::is(outer) || level < Level::ORDERS && Order::is_given_by(outer) {
         outer.clone()
-    } else if level < Level::SCHEMAS && needs_stamp(&transaction.submitted_thunk())
-        || level < Level::DELETE_LATER && transaction.submitted_thunk().name == DeleteLater::NAME
-    {
+    } else if level < Level::CURRENT && level.predates(&transaction.submitted_thunk()) {
         transaction.submitted_thunk()
     } else {
         return Ok(());

@@ -313,7 +313,23 @@ async fn a_feed_starts_over_after_the_recovery_from_a_lost_majority() {
     assert_eq!(sink.starts, 2);
 }
 
+/// The sink may hold rows of a replica that had diverged.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_feed_starts_over_after_a_rebuild() {
+    let (folder, mut sink) = (tempfile::tempdir().unwrap(), Sink::default());
+    let [old, new] = ["old", "new"].map(|name| folder.path().join(name));
+    let database = notes().folder(&old).open().await.unwrap();
+    database.submit(&note(0..3, "a", false)).await.unwrap();
+    sink.catch_up(&database).await;
+    database.shutdown().await;
+    Plimsoll::rebuild([&old]).into_embedded(&new, 1).unwrap();
+    let database = notes().replicas(1).folder(&new).open().await.unwrap();
+    database.submit(&note(3..4, "b", false)).await.unwrap();
+    assert_eq!((sink.catch_up(&database).await.len(), sink.starts), (4, 2));
+}
+
 super::also_with_groups!(
+    a_feed_starts_over_after_a_rebuild,
     a_copy_survives_random_writes_crashes_of_its_consumer_and_restarts,
     a_consumer_that_was_away_gets_each_changed_row_once_and_nothing_of_an_index_build,
     a_row_that_expires_is_delivered_as_deleted,

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use plimsoll_core::internal::{Depth, forget_history, open_verified};
+use plimsoll_core::internal::{Depth, open_verified};
 use std::{fs, io};
 
 use crate::handoff::Batch;
@@ -93,15 +93,8 @@ pub(super) fn raise(state: &mut DiskState, upto: Hlc, flush_bytes: u64) -> Resul
     flush(state, flush_bytes)
 }
 
-/// Makes `start` the evaluated bound of the versions in `folder`, and their oldest snapshot.
-pub(super) fn begin_history(folder: &Path, start: Hlc, registry: &Arc<Registry>) -> Result<(), OpenError> {
-    let mut state = DiskState::open(
-        Arc::new(folder_when_free(folder)?),
-        Arc::clone(registry),
-        StateOptions::default(),
-    )?;
-    plimsoll_core::internal::feeds::end_all(&mut state, start);
-    raise(&mut state, start, u64::MAX)?;
-    forget_history(&mut state);
-    Ok(flush(&mut state, 0)?)
+/// Opens the versions that were gathered in `folder`.
+pub(super) fn open(folder: &Path, registry: &Arc<Registry>) -> Result<DiskState, OpenError> {
+    let disk = Arc::new(folder_when_free(folder)?);
+    Ok(DiskState::open(disk, Arc::clone(registry), StateOptions::default())?)
 }

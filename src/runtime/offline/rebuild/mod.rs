@@ -17,6 +17,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, thread};
 
+use plimsoll_core::internal::{feeds, forget_history};
+
 use crate::groups::Layout;
 use crate::id::{GroupId, NodeId, TransactionId};
 use crate::key::Key;
@@ -86,19 +88,26 @@ struct Gathered {
 }
 
 impl Gathered {
-    /// Lets history begin now, so that no watch or feed resumes which may have seen lost
-    /// transactions.
-    fn end_watches(&mut self, registry: &Arc<Registry>) -> Result<(), OpenError> {
+    /// Ends the feeds, whose consumers may have read from a replica that had diverged. If
+    /// transactions may be lost, history begins now, so that no watch resumes which has seen them.
+    fn end_subscriptions(&mut self, may_have_lost: bool, registry: &Arc<Registry>) -> Result<(), OpenError> {
         /// A wrong clock here must not move the new database's time far.
         const STEP_MAX: Duration = Duration::from_secs(300);
         let at = self.bounds[&GroupId::ROOT];
-        let start = Hlc::from_unix_millis(wall().unix_millis()).clamp(at.next(), at.plus(STEP_MAX));
+        let now = Hlc::from_unix_millis(wall().unix_millis()).clamp(at.next(), at.plus(STEP_MAX));
         for (group, bound) in &mut self.bounds {
-            *bound = start;
-            match *group {
-                GroupId::ROOT => files::begin_history(&self.folder, start, registry)?,
-                _ => files::begin_history(&group_folder(&self.folder, group.number()), start, registry)?,
+            *bound = if may_have_lost { now } else { bound.next() };
+            let folder = match *group {
+                GroupId::ROOT => self.folder.clone(),
+                _ => group_folder(&self.folder, group.number()),
+            };
+            let mut state = files::open(&folder, registry)?;
+            feeds::end_all(&mut state, *bound);
+            files::raise(&mut state, *bound, u64::MAX)?;
+            if may_have_lost {
+                forget_history(&mut state);
             }
+            files::flush(&mut state, 0)?;
         }
         Ok(())
     }
@@ -261,9 +270,9 @@ impl Rebuild {
         });
         let copied = gathered.and_then(|mut gathered| {
             let at = gathered.bounds[&GroupId::ROOT];
-            if !sources.are_majority() || !gathered.without_majority.is_empty() || gathered.cut_short.is_some() {
-                gathered.end_watches(&registry)?;
-            }
+            let may_have_lost =
+                !sources.are_majority() || !gathered.without_majority.is_empty() || gathered.cut_short.is_some();
+            gathered.end_subscriptions(may_have_lost, &registry)?;
             for (folder, node) in folders.iter().zip(&genesis.first.members) {
                 gathered.copy_to(folder, *node, layout.as_ref())?;
             }

@@ -78,7 +78,8 @@ pub(crate) async fn soon<T>(mut ask: impl AsyncFnMut() -> Option<T>) -> T {
 pub(crate) fn files(folder: &Path) -> BTreeMap<PathBuf, u64> {
     let below = |path: PathBuf| match path.is_dir() {
         true => files(&path),
-        false => [(path.clone(), path.metadata().unwrap().len())].into(),
+        // A running node renames and removes files at any time.
+        false => BTreeMap::from_iter(path.metadata().ok().map(|found| (path.clone(), found.len()))),
     };
     fs::read_dir(folder)
         .unwrap()

@@ -35,6 +35,9 @@ mod upgrade;
 
 use plimsoll_sim::internal::{Features, KitFeatures, Options};
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The options of our own scenarios.
 const STRICT: Options = Options {
     fails_on_stall: true,

@@ -43,6 +43,9 @@ struct Pending {
     stage: Stage,
     /// How many times in a row there was no answer.
     silences: u32,
+    /// How often the wait is doubled. Damaged members stay silent, so it starts short for each, and
+    /// grows once all were asked.
+    doublings: u32,
     /// How long the next piece may be expected to take.
     took: Duration,
     /// How many pieces the driver is checking.
@@ -99,6 +102,7 @@ impl Transfer {
             cursor: Vec::new(),
             stage: Stage::Ask,
             silences: 0,
+            doublings: 0,
             took: Duration::ZERO,
             adding: 0,
         });
@@ -129,7 +133,8 @@ impl Transfer {
         pending.took = now
             .since(since)
             .max(Duration::from_micros(bytes as u64 / SLOW_BYTES_PER_US));
-        (pending.from, pending.silences, pending.adding) = (from, 0, pending.adding + 1);
+        (pending.from, pending.adding) = (from, pending.adding + 1);
+        (pending.silences, pending.doublings) = (0, 0);
         true
     }
 
@@ -187,6 +192,8 @@ impl Transfer {
             Stage::Asked(since) if now < since.plus(pending.patience(profile)) => return None,
             Stage::Asked(_) => {
                 pending.silences += 1;
+                let rounds = pending.silences / SILENCES_MAX / others.len().max(1) as u32;
+                pending.doublings = rounds + pending.silences % SILENCES_MAX;
                 if pending.silences.is_multiple_of(SILENCES_MAX) {
                     pending.turn(others);
                 }
@@ -255,7 +262,7 @@ impl Transfer {
 impl Pending {
     fn patience(&self, profile: &Profile) -> Duration {
         let first = (profile.fetch_after * 2).max(self.took * 2);
-        first * (1 << self.silences.min(DOUBLINGS_MAX))
+        first * (1 << self.doublings.min(DOUBLINGS_MAX))
     }
 
     /// Asks the next member from now on.
@@ -332,13 +339,21 @@ mod tests {
     fn who_stays_silent_is_asked_three_times_and_then_another_goes_on() {
         let mut transfer = begun();
         let (mut asked, mut now_ms) = (Vec::new(), 0);
-        while asked.len() < 5 {
+        while asked.len() < 8 {
             if let Some(Step::Ask { from, .. }) = step(&mut transfer, now_ms) {
                 asked.push((from.number(), now_ms));
             }
             now_ms = now_ms.max(transfer.wake_at(&Profile::wan()).0 / 1000);
         }
-        assert_eq!(asked, [(3, 0), (3, 500), (3, 1500), (2, 3500), (2, 7500)]);
+        assert_eq!(
+            asked[..6],
+            [(3, 0), (3, 500), (3, 1500), (2, 3500), (2, 4000), (2, 5000)]
+        );
+        assert_eq!(
+            asked[6..],
+            [(3, 7000), (3, 8000)],
+            "the second round waits twice as long"
+        );
     }
 
     #[test]

@@ -267,7 +267,7 @@ impl<S: ReplicaState> Worker<S> {
     fn report<C>(&mut self, done: &mut Vec<Done<C>>) -> Result<(), StoreError> {
         self.replicas
             .values_mut()
-            .try_for_each(|one| one.pause(&self.shared, done))?;
+            .try_for_each(|one| one.pause(&self.shared, &mut self.flushes.behind, done))?;
         let (output, mut news) = (self.shared.pipeline().report(self.evaluated()), Vec::new());
         self.publish(false);
         let has_applied = self.publish_builds();

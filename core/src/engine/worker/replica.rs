@@ -389,7 +389,12 @@ impl<S: ReplicaState> Replica<S> {
 
     /// Ends a step: answers the reads that no record can change any more, and raises the bound to
     /// just below the first record that is left, so that the state can be flushed.
-    pub(super) fn pause<C>(&mut self, root: &Shared<S>, done: &mut Vec<Done<C>>) -> Result<(), StoreError> {
+    pub(super) fn pause<C>(
+        &mut self,
+        root: &Shared<S>,
+        behind: &mut SyncMark,
+        done: &mut Vec<Done<C>>,
+    ) -> Result<(), StoreError> {
         let (group, state) = (self.shared.id, self.shared.read());
         let (applied, evaluated) = (state.executor().applied().hlc, state.evaluated());
         drop(state);
@@ -409,19 +414,31 @@ impl<S: ReplicaState> Replica<S> {
                 })),
             }
         }
-        if let Some((batch, _)) = self
+        if let Some((batch, mark)) = self
             .backlog
             .front()
-            .filter(|_| applied > evaluated && !self.is_unusable())
+            .filter(|_| (applied > evaluated || self.owes_snapshot()) && !self.is_unusable())
             .cloned()
         {
             let mut run = self.shared.read().executor().begin(&batch);
-            if let Some(next) = run.upcoming().filter(|next| next.hlc > applied) {
+            if let Some(next) = run
+                .upcoming()
+                .filter(|next| next.hlc > applied && next.hlc.prev() > evaluated)
+            {
+                *behind = mark.max(*behind);
                 run.cut_before(next);
                 self.finish(&batch, run)?;
             }
         }
         self.check()
+    }
+
+    /// Whether a peer may be waiting for a flush. Nodes pass a time without records without their
+    /// workers, so the peer can need a higher bound than the state has, while the record in turn
+    /// waits for that peer.
+    fn owes_snapshot(&self) -> bool {
+        let has_stopped = self.is_quarantined || self.stands_before.is_some() || self.healing.blocked.is_some();
+        self.healing.wants_flush && !has_stopped
     }
 
     /// Shows readers the bound. Returns the schedule, if it has changed since the last call.

@@ -96,6 +96,9 @@ pub(super) struct Storage {
     options: StateOptions,
     /// Whether versions were lost since the last start that succeeded.
     are_versions_lost: bool,
+    /// Whether peers are damaged too. A repair of one group sets the versions of all aside, so it
+    /// could then take away the last good copy of another.
+    pub(super) has_damaged_peers: bool,
     /// The faults of earlier disks.
     happened: FaultCounts,
     copy: Option<Copied>,
@@ -160,6 +163,7 @@ impl Storage {
             is_rotten: false,
             options: STATE,
             are_versions_lost: false,
+            has_damaged_peers: false,
             happened: FaultCounts::new(),
             copy: None,
             budget: None,
@@ -238,6 +242,7 @@ impl Storage {
             is_rotten: self.is_rotten,
             options: self.options,
             are_versions_lost: self.are_versions_lost,
+            has_damaged_peers: self.has_damaged_peers,
             happened: FaultCounts::new(),
             copy: None,
             budget: self.budget,

@@ -196,8 +196,11 @@ impl Storage {
                 return Err(Trouble::Broken(why.to_string()));
             }
             let sections: Vec<_> = held.iter().map(|group| Section::of(disk, group)).collect();
-            let repaired = repair(disk, &sections, SEGMENTS, STATE.cache_bytes).map_err(|error| self.judge(error))?;
-            let is_dropped = matches!(repaired, Repair::Dropped(_));
+            let is_safe = sections.is_empty() || !self.has_damaged_peers;
+            let repaired = is_safe
+                .then(|| repair(disk, &sections, SEGMENTS, STATE.cache_bytes))
+                .transpose();
+            let is_dropped = matches!(repaired.map_err(|error| self.judge(error))?, Some(Repair::Dropped(_)));
             if is_dropped {
                 self.flushed.clear();
                 opening = Opening::default();

@@ -8,7 +8,7 @@ use crate::engine::peer::ResultBound;
 use crate::engine::rollout::holding::Holding;
 use crate::engine::rollout::release_journal;
 use crate::engine::{Pipeline, Shape};
-use crate::executor::SerialExecutor;
+use crate::executor::{Journal, SerialExecutor};
 use crate::groups::{GroupMap, Layout};
 use crate::handoff::Batch;
 use crate::id::{Epoch, TransactionId};
@@ -18,14 +18,15 @@ use crate::protocol::decree::Decree;
 use crate::protocol::host::{Host, Restart};
 use crate::protocol::testing::{config, node};
 use crate::protocol::{Acceptor, LogEntry, Recovered};
+use crate::record::Header;
 use crate::record::marks::Marked;
 use crate::replica::Notes;
 use crate::store::MemoryVersions;
 use crate::store::disk::SimulatedDisk;
 use crate::thunk::build::{Active, Build};
-use crate::thunk::{Put, Registry};
+use crate::thunk::{Effects, Put, Registry};
 use crate::time::{Monotonic, Now, WallTime, at};
-use crate::transaction::{Content, Record, ThunkId};
+use crate::transaction::{Abort, Content, Record, ThunkId, Transaction};
 
 const NOBODY: Trust<'_> = Trust::Nobody(GroupId::ROOT);
 const NOW: Now = Now {
@@ -212,25 +213,52 @@ fn a_result_stays_until_the_groups_elsewhere_have_flushed_it() {
     assert!(cx.journal().may_hold(at(9)));
 }
 
+/// A call that this build is to run.
+fn call_of(build: Build, ms: u64) -> Transaction {
+    let put = Put {
+        entries: vec![("key".into(), "value".into())],
+    };
+    let (id, arguments) = (
+        TransactionId::from_parts(ms, [0; 10]),
+        crate::codec::encode_value(&put).unwrap(),
+    );
+    let mut call = crate::client::admit(&Registry::with_builtins(), id, ThunkId::of::<Put>(), arguments).unwrap();
+    Marked {
+        build: Some(build),
+        content: Content::UNKNOWN,
+    }
+    .put(&mut call.footprint);
+    call
+}
+
+#[test]
+fn a_voiding_overrides_a_result_that_was_held() {
+    let (cx, build) = (context(Shape::Whole(three()), Vec::new()), Build::of_hash(u64::MAX / 3));
+    let call = Transaction {
+        thunk: ThunkId {
+            name: "pay".into(),
+            version: 1,
+        },
+        ..call_of(build, 1)
+    };
+    let executor = SerialExecutor::new(Arc::default(), MemoryVersions::default());
+    let recalled = || {
+        executor
+            .recall((at(25), &Header::of(&call)), cx.journal())
+            .map(|effects| effects.outcome)
+    };
+    let held = Effects::aborted(Abort::Refused("too dear".into()), 0);
+    cx.journal().adopt([(at(25), Journal::result_of(&held))]);
+    assert_eq!(recalled(), Some(held.outcome));
+    cx.journal()
+        .void(Voiding::From(at(25).hlc, Class::of(build, Trust::All)), at(40).hlc);
+    assert_eq!(recalled(), Some(Effects::void().outcome));
+}
+
 #[test]
 fn a_repeated_id_gets_its_first_outcome_behind_a_switch() {
     let (registry, ms) = (Arc::new(Registry::with_builtins()), 1_800_000_000_000);
-    let arguments = crate::codec::encode_value(&Put {
-        entries: vec![("key".into(), "value".into())],
-    })
-    .unwrap();
-    let mut transaction = crate::client::admit(
-        &registry,
-        TransactionId::from_parts(ms, [0; 10]),
-        ThunkId::of::<Put>(),
-        arguments,
-    )
-    .unwrap();
-    Marked {
-        build: Some(Build::of_hash(u64::MAX / 3)),
-        content: Content::UNKNOWN,
-    }
-    .put(&mut transaction.footprint);
+    let transaction = call_of(Build::of_hash(u64::MAX / 3), ms);
     let mut executor = SerialExecutor::new(registry, MemoryVersions::default());
     let [first, second] = [1, 2].map(|time| {
         let (hlc, transaction) = (Hlc::from_unix_millis(ms + time), transaction.clone());

@@ -218,7 +218,7 @@ impl<C: Clients> World<C> {
                 .flat_map(|node| operator.releases.iter().map(move |release| (node, release.build_for(node))))
                 .find(|(_, registry)| builds::build_of(registry) == Some(build))
         {
-            let may_wait = operator.is_free && self.may_wait_for_build(time_us, first, record);
+            let may_wait = self.may_wait_for_build(time_us, first, record);
             if may_wait {
                 self.stalls.excuse();
             }

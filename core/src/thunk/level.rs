@@ -10,12 +10,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Evaluation, Thunk, needs_stamp};
+use super::{Evaluation, Thunk};
 use crate::encoding::{Decode, Encode};
-use crate::feed::Advance;
 use crate::id::{GenesisId, TransactionId};
 use crate::key::{Key, SYSTEM_PREFIX, Value};
-use crate::table::deletion::DeleteLater;
 use crate::transaction::{Abort, Footprint, ThunkId, Transaction};
 
 /// The level of a cluster or of a release. Nodes can serve together if they support the cluster's.
@@ -87,13 +85,6 @@ impl Level {
     /// The number of the level.
     pub const fn number(self) -> u32 {
         self.0
-    }
-
-    /// Whether `thunk` is one of Plimsoll's own that only higher levels have.
-    pub(crate) fn predates(self, thunk: &ThunkId) -> bool {
-        self < Self::SCHEMAS && needs_stamp(thunk)
-            || self < Self::DELETE_LATER && thunk.name == DeleteLater::NAME
-            || self < Self::FEEDS && Advance::is(thunk)
     }
 
     /// The higher levels that this release supports, ascending.

@@ -37,6 +37,7 @@ use crate::feed::Advance;
 use crate::key::{Key, Value};
 use crate::limits::{THUNK_NAME_BYTES_MAX, THUNKS_MAX};
 use crate::record::{Header, Kind, Rules, Submitted};
+use crate::table::deletion::DeleteLater;
 use crate::time::Timestamp;
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId, ThunkName, Transaction, hash_of_name};
 use arguments::Arguments;
@@ -278,8 +279,15 @@ impl Registry {
         self.without_levels_above(Level::OLDEST)
     }
 
+    /// Whether `thunk` is one of Plimsoll's own that only higher levels have.
+    pub(crate) fn is_newer_than(level: Level, thunk: &ThunkId) -> bool {
+        level < Level::SCHEMAS && super::needs_stamp(thunk)
+            || level < Level::DELETE_LATER && thunk.name == DeleteLater::NAME
+            || level < Level::FEEDS && Advance::is(thunk)
+    }
+
     pub(crate) fn without_levels_above(mut self, level: Level) -> Self {
-        self.thunks.retain(|thunk, _| !level.predates(thunk));
+        self.thunks.retain(|thunk, _| !Self::is_newer_than(level, thunk));
         for higher in level.above() {
             self.thunks.shift_remove(&higher.thunk());
         }

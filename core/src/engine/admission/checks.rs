@@ -11,7 +11,7 @@ use crate::limits::ID_AHEAD_MAX;
 use crate::protocol::{ReadMode, Refusal};
 use crate::record::{Header, Submitted};
 use crate::thunk::job::MAINTENANCE_PREFIX;
-use crate::thunk::{Level, Order, Resolve, Wrapped};
+use crate::thunk::{Level, Order, Registry, Resolve, Wrapped};
 use crate::time::Now;
 use crate::transaction::Transaction;
 
@@ -79,7 +79,7 @@ fn check_level(cx: &Context, call: &Call, now: Now) -> Result<(), Refusal> {
     let (level, outer) = (cx.level(), &transaction.thunk);
     let thunk = if level < Level::WRAPPER && Wrapped::is(outer) || level < Level::ORDERS && Order::is_given_by(outer) {
         outer.clone()
-    } else if level < Level::CURRENT && level.predates(&transaction.submitted_thunk()) {
+    } else if level < Level::CURRENT && Registry::is_newer_than(level, &transaction.submitted_thunk()) {
         transaction.submitted_thunk()
     } else {
         return Ok(());

@@ -25,7 +25,6 @@ impl Thunks {
         self.registry = Ok(registry);
     }
 
-    /// Adds a thunk. Does nothing if an earlier one could not be added.
     /// The first error is kept until the builder opens.
     fn change(&mut self, change: impl FnOnce(&mut Registry) -> Result<(), RegistryError>) {
         if let Ok(registry) = &mut self.registry
@@ -35,6 +34,7 @@ impl Thunks {
         }
     }
 
+    /// Adds a thunk.
     pub(crate) fn register<T: Thunk>(&mut self) {
         self.change(|registry| registry.register::<T>().map(drop));
     }

@@ -364,6 +364,25 @@ async fn separately_compiled_nodes_go_on_when_the_one_that_evaluates_is_killed()
     assert_eq!(join_all(nodes.iter().map(balance)).await, [Some(100 * 100); 3]);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_build_with_the_tables_of_the_active_one_takes_over_although_no_member_declares_that() {
+    let mut nodes = Nodes::of_a("takeover-tables").await;
+    nodes
+        .roll(&[2], || a::program().register::<Visit<0>>().unwrap().clone())
+        .await;
+    nodes.roll(&[3], || a::program().table(BALANCES).unwrap().clone()).await;
+    nodes.1.pop().unwrap().shutdown().await;
+    nodes.restart(1, b::program()).await;
+
+    let second = &nodes.1[1];
+    soon(async || {
+        let build = build_of(second).await;
+        (build.active == Some(build.own)).then_some(())
+    })
+    .await;
+    assert_eq!(second.submit(&a::pay(1, 0)).await.unwrap().output.cents, 100);
+}
+
 /// Writes a row that depends on the build, and so may lie in another group.
 #[derive(Serialize, Deserialize)]
 struct Visit<const FIRST_ROW: u64>(u64);

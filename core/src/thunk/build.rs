@@ -8,6 +8,7 @@ use bincode::{Decode, Encode};
 
 use crate::codec;
 use crate::key::{Key, Value};
+use crate::thunk::job::MAINTENANCE_PREFIX;
 use crate::transaction::ThunkId;
 
 pub(crate) const BUILD_BYTES: usize = 6;
@@ -76,7 +77,8 @@ pub struct Active {
     pub build: Build,
     /// How many switches there have been.
     pub switches: u32,
-    /// The program's own thunks in that build, ascending.
+    /// The program's own thunks in that build, ascending. From level 5 on, those that maintain its
+    /// tables are among them.
     pub thunks: Vec<Described>,
 }
 
@@ -120,6 +122,24 @@ impl Active {
             .binary_search_by(|one| one.thunk.cmp(thunk))
             .ok()
             .map(|index| &self.thunks[index])
+    }
+
+    /// Adds the thunks that maintain the build's tables, which can then be compared with those of
+    /// other builds although no member runs this one any more.
+    pub(crate) fn list_tables<'a>(&mut self, tables: impl Iterator<Item = &'a ThunkId>) {
+        self.thunks.extend(tables.map(|thunk| Described {
+            thunk: thunk.clone(),
+            body_hash: None,
+            sample: None,
+            first_names: None,
+        }));
+        self.thunks.sort_by(|one, other| one.thunk.cmp(&other.thunk));
+    }
+
+    /// The thunks that stand for the definitions of the build's tables, ascending.
+    pub(crate) fn tables(&self) -> impl Iterator<Item = &ThunkId> {
+        let thunks = self.thunks.iter().map(|one| &one.thunk);
+        thunks.filter(|thunk| thunk.name.starts_with(MAINTENANCE_PREFIX))
     }
 }
 

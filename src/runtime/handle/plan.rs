@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use plimsoll_core::internal::builds::{self, Active, Called};
+use plimsoll_core::internal::MAINTENANCE_PREFIX;
+use plimsoll_core::internal::builds::{self, Active, Called, Described};
 
 use super::database::Plimsoll;
 use super::error::ReadError;
@@ -152,7 +153,8 @@ impl DeployPlan {
             };
             self.changes.push(format!("thunk {} {how}", own.thunk));
         }
-        for before in &active.thunks {
+        let is_of_program = |one: &&Described| !one.thunk.name.starts_with(MAINTENANCE_PREFIX);
+        for before in active.thunks.iter().filter(is_of_program) {
             let thunk = &before.thunk;
             if !registry.contains(thunk) {
                 self.changes.push(format!("thunk {thunk} is removed"));

@@ -216,14 +216,19 @@ impl Builds {
         }
         self.is_switching = true;
         let seed = [cx.id().number().into(), now.wall.0, own.bits()].map(u64::to_le_bytes);
+        let mut active = Active {
+            build: own,
+            switches: cx.switches() + 1,
+            thunks: cx.registry.described(cx.active.as_deref()),
+        };
+        // A node of 0.3.0 would take these for thunks of the program.
+        if names_trust(cx) {
+            active.list_tables(cx.root.tables_of(cx.id()).into_iter().flatten());
+        }
         Some(Transaction {
             id: cx.own_id(seed.as_flattened(), now),
             thunk: build::switch(),
-            arguments: plain_value(&Active {
-                build: own,
-                switches: cx.switches() + 1,
-                thunks: cx.registry.described(cx.active.as_deref()),
-            }),
+            arguments: plain_value(&active),
             footprint: Footprint::new().write(Active::key()),
         })
     }

@@ -11,6 +11,7 @@ use crate::id::NodeId;
 use crate::quorum::majority;
 use crate::thunk::build::Build;
 use crate::time::{Hlc, Monotonic, Now};
+use crate::transaction::ThunkId;
 
 /// A restart of the active build's only node that is quicker than this causes no switch.
 const VACANT_FOR: Duration = Duration::from_secs(2);
@@ -106,9 +107,23 @@ pub(super) fn may_declare_tables(cx: &Context, node: NodeId) -> bool {
     let members = cx.root.all_members();
     // Nodes of one build may have registered different tables since their start.
     let is_alike = |member: &&NodeId| {
-        cx.root.build_of(**member) == cx.root.build_of(node) || cx.root.have_same_tables(node, **member)
+        cx.root.build_of(**member) == cx.root.build_of(node)
+            || cx
+                .root
+                .tables_of(**member)
+                .is_some_and(|tables| has_tables(cx, node, tables))
     };
     let alike = || members.iter().filter(is_alike);
+    // A switch from before level 5 lists no tables, so only the members of its build know them.
     let is_active = |member: &NodeId| cx.active.is_some() && cx.root.build_of(*member) == cx.active_build();
-    alike().count() >= majority(members.len()) || alike().any(is_active)
+    alike().count() >= majority(members.len())
+        || alike().any(is_active)
+        || cx
+            .active
+            .as_ref()
+            .is_some_and(|active| has_tables(cx, node, active.tables()))
+}
+
+fn has_tables<'a>(cx: &'a Context, node: NodeId, tables: impl Iterator<Item = &'a ThunkId>) -> bool {
+    cx.root.tables_of(node).is_some_and(|declared| declared.eq(tables))
 }

@@ -8,7 +8,7 @@ use crate::protocol::declared::Declarations;
 use crate::record::Header;
 use crate::thunk::build::Build;
 use crate::time::{Hlc, Monotonic, Timestamp};
-use crate::transaction::Transaction;
+use crate::transaction::{ThunkId, Transaction};
 
 /// What a replica does with calls that name no build.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -115,10 +115,9 @@ impl Node {
         self.state.epochs.period.last_record()
     }
 
-    /// Whether two nodes have declared the same definitions of tables.
-    pub(crate) fn have_same_tables(&self, one: NodeId, other: NodeId) -> bool {
-        let tables = |node| self.process.declarations.tables_of(node);
-        tables(one).zip(tables(other)).is_some_and(|(one, other)| one.eq(other))
+    /// The thunks that stand for the definitions of a node's tables, if it has declared its code.
+    pub(crate) fn tables_of(&self, node: NodeId) -> Option<impl Iterator<Item = &ThunkId>> {
+        self.process.declarations.tables_of(node)
     }
 
     pub(crate) fn follows(&self, node: NodeId, build: Option<Build>) -> bool {

@@ -115,10 +115,14 @@ impl Jobs {
         for settlement in settlements {
             // The records that delete contributions end as skipped too, and have no time.
             if matches!(settlement.outcome, Outcome::Aborted(Abort::Skipped)) && settlement.id.unix_millis() > 0 {
-                self.skipped.truncate(JOBS_IN_ROUND_MAX);
-                self.skipped.push_front(mark_of(settlement.id));
+                self.note_skipped(settlement.id);
             }
         }
+    }
+
+    fn note_skipped(&mut self, id: TransactionId) {
+        self.skipped.truncate(JOBS_IN_ROUND_MAX);
+        self.skipped.push_front(mark_of(id));
     }
 
     /// Takes the end of a run, or with `None` that of a collection or of the record of a failure.
@@ -135,6 +139,11 @@ impl Jobs {
         let abort = match reply {
             Reply::Settled(settlement) => match settlement.outcome {
                 Outcome::Committed(_) => return,
+                // The next round pauses or ends the job, as it would if this process had died.
+                Outcome::Aborted(Abort::Skipped) => {
+                    self.note_skipped(settlement.id);
+                    None
+                }
                 Outcome::Aborted(abort) => Some(abort),
             },
             Reply::Refused(refusal @ Refusal::Lacking { .. }) => match &attempt {
@@ -150,7 +159,7 @@ impl Jobs {
         };
         match attempt.zip(abort) {
             Some((attempt, abort)) if is_own(attempt.run, &abort) => {
-                let is_meant = matches!(abort, Abort::Refused(_) | Abort::Declined { .. } | Abort::Skipped);
+                let is_meant = matches!(abort, Abort::Refused(_) | Abort::Declined { .. });
                 let needs_index = matches!(abort, Abort::Void { .. });
                 self.fail(&attempt, &abort, needs_index || !is_meant && is_kept(&attempt.job));
             }
@@ -430,4 +439,46 @@ fn id_of(run: Run, is_failure: bool, unix_millis: u64) -> TransactionId {
 
 fn mark_of(id: TransactionId) -> Mark {
     id.as_u128() as Mark
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::thunk::job::JobId;
+    use crate::time::at;
+
+    #[test]
+    fn a_skipped_run_is_left_to_the_next_round_even_if_its_submitter_has_survived() {
+        let run = Run {
+            due: at(1).hlc,
+            id: JobId(7),
+        };
+        let job = Job {
+            name: "poison".to_owned(),
+            version: 1,
+            arguments: Value::default(),
+            due: run.due,
+            period: None,
+            postponed: 0,
+        };
+        let attempt = Attempt {
+            run,
+            job,
+            time_ms: 1_000,
+            misses: 0,
+        };
+        let skipped = Settlement {
+            record: at(2),
+            id: id_of(run, false, attempt.time_ms),
+            effective: at(2),
+            outcome: Outcome::Aborted(Abort::Skipped),
+        };
+        let mut jobs = Jobs {
+            open: 1,
+            ..Jobs::default()
+        };
+        jobs.on_reply(Some(Box::new(attempt)), Reply::Settled(skipped), Monotonic(0));
+        assert!(jobs.failed.is_empty(), "it would end for good: {:?}", jobs.failed);
+        assert!(jobs.skipped.contains(&mark_of(id_of(run, false, 2_000))));
+    }
 }

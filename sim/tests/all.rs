@@ -87,3 +87,13 @@ fn chosen_seeds(default: &str) -> Vec<(String, std::ops::Range<u64>)> {
         .map(|part| parse(part).expect("SEEDS names scenarios and ranges"))
         .collect()
 }
+
+/// Prints the nodes' logs from the level that `LOG` names, if it is set.
+fn show_chosen_logs() {
+    if let Ok(level) = std::env::var("LOG") {
+        let level: tracing::Level = level.parse().expect("LOG names a level");
+        let lines = tracing_subscriber::fmt().without_time().with_ansi(false);
+        // An earlier sweep of this process may have done so already.
+        drop(lines.with_max_level(level).try_init());
+    }
+}

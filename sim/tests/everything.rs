@@ -1,13 +1,14 @@
 //! One swarm that draws all features together. Tenants with typed tables, indexes, expiry, jobs and
 //! staged transactions run in the worlds and under the faults of the bundled swarms, which change
-//! the members too. Each seed adds groups, live queries, actions, deploys and damage, or leaves
-//! them out.
+//! the members too. Each seed adds groups, live queries, actions, a feed, cold reads, deploys and
+//! damage, or leaves them out.
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
 use std::collections::BTreeMap;
 
 use plimsoll::prelude::*;
 use plimsoll_sim::internal::{KitFeatures, Spread, run_once, with_features};
+use plimsoll_sim::kit::Passed;
 use plimsoll_sim::scenario::{ClientKind, FaultClass, Scenario};
 use plimsoll_sim::{Kit, bundled, swarm};
 use plimsoll_workload::WorkloadKind;
@@ -16,7 +17,7 @@ use plimsoll_workload::random::Seed;
 use crate::actions::with_payments;
 use crate::boards::{check_boards, with_boards};
 use crate::partitions::{PRICES, build, check_books};
-use crate::{chosen_seeds, some_of};
+use crate::{chosen_seeds, show_chosen_logs, some_of};
 
 /// What a seed adds to its world and its faults.
 #[derive(Clone, Copy, Debug)]
@@ -26,6 +27,8 @@ struct Draw {
     deploys: bool,
     has_actions: bool,
     features: KitFeatures,
+    /// For how long the load goes on after the time in which the faults are drawn.
+    extra_load_s: f64,
 }
 
 impl Draw {
@@ -48,6 +51,20 @@ impl Draw {
             deploys,
             has_actions: Seed(seed).stream("actions").chance(0.5),
             features,
+            extra_load_s: 0.0,
+        }
+    }
+
+    /// Faults may follow each other so closely that no commit is due until the load ends. Such a
+    /// run shows nothing, so it is repeated with the same faults and a longer load.
+    fn run(self) -> Result<Passed, Vec<(String, String)>> {
+        match run_once(&self.kit(), self.seed) {
+            Err(checks) if checks.iter().all(|(check, _)| check == "work") => {
+                println!("seed {} has committed nothing, and gets a longer load", self.seed);
+                let extra_load_s = 10.0;
+                run_once(&Self { extra_load_s, ..self }.kit(), self.seed)
+            }
+            result => result,
         }
     }
 
@@ -78,6 +95,7 @@ impl Draw {
             .crash
             .retain(|crash| !is_damaged || crash.restart_after_s.is_some());
         drawn.world.client = ClientKind::Library;
+        drawn.world.load_s += self.extra_load_s;
         drawn
             .world
             .groups
@@ -125,8 +143,9 @@ fn set_watched(tx: &mut Evaluation<'_>, number: u64, length: u64) -> Result<(), 
 /// Runs every draw, and returns how often each fault or consequence happened.
 fn sweep(draws: impl IntoIterator<Item = Draw>) -> BTreeMap<String, u64> {
     let (mut counts, mut failed) = (BTreeMap::<String, u64>::new(), Vec::new());
+    show_chosen_logs();
     for draw in draws {
-        match run_once(&draw.kit(), draw.seed) {
+        match draw.run() {
             Ok(passed) => {
                 println!(
                     "{draw:?}: {} commits; undecided: {:?}",
@@ -136,19 +155,20 @@ fn sweep(draws: impl IntoIterator<Item = Draw>) -> BTreeMap<String, u64> {
                     *counts.entry(kind).or_default() += times;
                 }
             }
-            Err(checks) => failed.extend(
-                checks
-                    .iter()
-                    .map(|(check, why)| format!("{draw:?}\n  {check}: {why:.600}")),
-            ),
+            Err(checks) => {
+                for (check, why) in checks {
+                    println!("{draw:?}\n  {check}: {why:.600}");
+                }
+                failed.push(draw.seed);
+            }
         }
     }
     println!("{counts:?}");
-    assert!(failed.is_empty(), "\n{}", failed.join("\n"));
+    assert!(failed.is_empty(), "seeds {failed:?} have failed");
     counts
 }
 
-/// `SEEDS=everything:1..99` runs other seeds.
+/// `SEEDS=everything:1..99` runs other seeds, and `LOG=info` shows the nodes' logs.
 #[test]
 fn all_features_hold_together() {
     for (_, seeds) in chosen_seeds("everything:1..5") {

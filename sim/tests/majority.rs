@@ -13,7 +13,7 @@ use plimsoll_workload::WorkloadKind;
 use plimsoll_workload::random::Seed;
 
 use crate::deploys::shop_with_coupons;
-use crate::{chosen_seeds, some_of};
+use crate::{chosen_seeds, show_chosen_logs, some_of};
 
 #[derive(Clone, Copy, Debug)]
 struct Draw {
@@ -101,10 +101,7 @@ impl Draw {
 /// Runs every seed, and returns how often each fault or consequence happened.
 fn sweep(seeds: Range<u64>) -> BTreeMap<String, u64> {
     let (mut counts, mut failed) = (BTreeMap::<String, u64>::new(), Vec::new());
-    if let Ok(level) = std::env::var("LOG") {
-        let lines = tracing_subscriber::fmt().without_time().with_ansi(false);
-        lines.with_max_level(level.parse::<tracing::Level>().unwrap()).init();
-    }
+    show_chosen_logs();
     for draw in seeds.map(Draw::of) {
         let checks = run_once(&draw.kit(), draw.seed).and_then(|passed| {
             let is_stuck = draw.is_calm && passed.faults.contains_key("rollout-stuck");

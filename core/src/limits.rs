@@ -63,7 +63,7 @@ pub const RECORD_BYTE_COST: u64 = 16;
 
 /// What one client's costly transactions may cost each second at one node, while others wait for
 /// evaluation as well. It is a tenth of what a processor of today evaluates. A client that asks
-/// three nodes has three such shares. Beyond: its next costly transaction waits at the door.
+/// three nodes has three such shares. Beyond: its next costly transaction waits for admission.
 pub const CLIENT_COST_PER_SECOND: u64 = 64 << 20;
 
 /// What the costly transactions of one client that are under way at one node may cost together,
@@ -79,7 +79,7 @@ pub const TURN: Duration = Duration::from_millis(50);
 pub const LONG_FROM: u64 = EVALUATION_COST_MAX / 8;
 
 /// Staged transactions for which one client holds reservations through one node. Beyond: the next
-/// reservation waits at the door. Even through five nodes, one client cannot hold all
+/// reservation waits for admission. Even through five nodes, one client cannot hold all
 /// [`RESERVATIONS_MAX`].
 pub const CLIENT_RESERVATIONS_MAX: usize = 24;
 
@@ -227,7 +227,7 @@ pub const ENTRY_BYTES: usize = 64;
 /// Bytes of all answers to reads, dry runs and watches, and of large outputs, that a replica holds
 /// until their callers have them. One client may hold an eighth of the free bytes. The fewer bytes
 /// are free, the smaller are its pages. Beyond: a read is refused, and the caller asks again a
-/// moment later. A client's transactions wait at the door until the client has taken answers.
+/// moment later. A client's transactions wait for admission until it has read its answers.
 pub const ANSWERS_BYTES_MAX: usize = 256 << 20;
 
 /// The least memory budget of a replica, in bytes. A lower one is refused when the database opens.

@@ -36,7 +36,7 @@ pub(crate) struct Source {
     #[arg(long, value_name = "S", value_parser = crate::command::bench::seconds)]
     deadline: Option<Duration>,
     /// Read the data directory of a stopped node or embedded database instead, with its log. It is
-    /// not changed. TMPDIR needs room for two copies of the data.
+    /// not changed. TMPDIR needs space for two copies of the data.
     #[arg(long, value_name = "DIR", group = "stopped")]
     pub(crate) folder: Option<PathBuf>,
 }

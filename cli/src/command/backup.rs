@@ -54,7 +54,7 @@ pub(crate) struct BackupArguments {
     #[command(subcommand)]
     upkeep: Option<upkeep::Upkeep>,
     /// A directory, created if missing, or an object store such as s3://bucket/shop; see below.
-    #[arg(value_name = "PLACE", required = true)]
+    #[arg(value_name = "ARCHIVE", required = true)]
     place: Option<String>,
     /// Keep backing up changes until SIGINT or SIGTERM, for point-in-time recovery.
     #[arg(long, conflicts_with = "stopped")]
@@ -71,7 +71,7 @@ pub(crate) struct BackupArguments {
 #[command(after_help = RESTORE)]
 pub(crate) struct RestoreArguments {
     /// The directory or object store that holds the backup.
-    #[arg(value_name = "PLACE")]
+    #[arg(value_name = "ARCHIVE")]
     place: String,
     /// The point in time to restore: a time such as 2026-12-24T18:00:00+01:00, or a snapshot bound
     /// printed by `backup` or a read. Default: the latest available.

@@ -143,7 +143,7 @@ Exit status:
 #[command(after_help = SKIP)]
 pub(crate) struct SkipArguments {
     /// The transaction's timestamp, as printed by `plimsoll status`.
-    #[arg(value_name = "PLACE", value_parser = place)]
+    #[arg(value_name = "TIMESTAMP", value_parser = place)]
     record: Timestamp,
     #[command(flatten)]
     asked: Asked,

@@ -19,6 +19,7 @@ to change its number of replicas, or to migrate a cluster of format 1. Stop the 
 The state of the first source is kept. Further sources add the transactions that it has not
 evaluated, so give the directories of all members if you can. No source is changed.
 With groups, the sources must together hold every group, and the rules of placement are kept.
+Feeds start over, so their consumers copy their tables again.
 With --nodes or --members, move each DIR/node-N to its machine and pass it to
 `plimsoll serve --folder`.
 

@@ -22,7 +22,7 @@ with `plimsoll member add`.
 Run it from the executable of the cluster's active build. The replay stops at a transaction that
 needs another build, and at damage; before it asks, the command says what it would leave out.
 
-The original files are kept in DIR/before-recovery. The disk needs room for two copies of the data.
+The original files are kept in DIR/before-recovery. The disk needs space for two copies of the data.
 If several directories are left, `plimsoll rebuild` combines them.
 
 With groups, the node must hold all of them, and the new cluster keeps one copy of each for good.

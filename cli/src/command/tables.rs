@@ -143,7 +143,7 @@ async fn with_rows(snapshot: &Snapshot) -> Result<BTreeMap<String, Listed>, Read
             tables.insert(name.to_owned(), listed);
         }
     }
-    eprintln!("there are too many raw keys to look behind all of them; tables that are not registered may be missing");
+    eprintln!("there are too many raw keys to search past all of them; tables that are not registered may be missing");
     Ok(tables)
 }
 

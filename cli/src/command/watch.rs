@@ -31,7 +31,7 @@ pub(crate) struct WatchArguments {
     span: Span,
     /// Start after this position: a printed timestamp, or the `at` of a scan. At least the last 30
     /// s are available, or less after all nodes have restarted. Default: now.
-    #[arg(long, value_name = "PLACE", value_parser = place)]
+    #[arg(long, value_name = "CURSOR", value_parser = place)]
     after: Option<Timestamp>,
     /// Exit after at least this many changes. The changes of one transaction are printed together.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]

@@ -36,7 +36,7 @@ pub(super) const KEYS: [(&str, &str, &str); 21] = [
     (
         "profile",
         "lan",
-        "The timing profile, lan or wan, which the keys below override. Must be the same on all nodes.",
+        "The timing profile, lan or wan, which the keys below override. Give all nodes the same one.",
     ),
     (
         "tick",

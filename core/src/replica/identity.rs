@@ -1,4 +1,4 @@
-//! The identity of a storage. It is written when the storage is created, and never changes.
+//! The identity of a storage. It is written when the storage is created, and only its format rises.
 //!
 //! The file is written under another name and renamed, so it exists completely or not at all. See
 //! `docs/internals/storage.md#identity`.

@@ -2,7 +2,7 @@
 //!
 //! A release supports the levels up to its own. A cluster stays at the level with which it began
 //! until every member has declared the thunk of the next one. A member then submits that thunk, and
-//! the level holds for everything behind its record. See `docs/internals/protocol.md#levels`.
+//! the level holds for everything after its record. See `docs/internals/protocol.md#levels`.
 //! A feature names its level in a constant of its own, and never compares with [`Level::CURRENT`].
 //! Tests: `tests/deploys/levels.rs`, and `upgrade` in the simulator.
 

@@ -24,7 +24,8 @@ const POSTPONED_BY: (Duration, Duration) = (Duration::from_secs(1), Duration::fr
 impl Evaluation<'_> {
     /// Schedules `thunk` as a transaction of its own, at `at` or as soon as possible after it. The
     /// job exists only if this transaction commits. It then takes effect once, unless it aborts or
-    /// is [cancelled](Evaluation::cancel). Its thunk must be registered.
+    /// is [cancelled](Evaluation::cancel). If its thunk is not registered, the job waits for a
+    /// program that has it, and the nodes log a warning.
     ///
     /// # Errors
     ///

@@ -141,7 +141,8 @@ impl SubmitError {
     /// happened](SubmitError::may_have_happened), submit it again under the same id.
     ///
     /// An id [from the future](Abort::FromFuture) is accepted once the database's time has come
-    /// near it. What the caller's role [does not allow](Refusal::NotAllowed) stays refused.
+    /// near it. What the caller's role [does not allow](Refusal::NotAllowed) stays refused. Other
+    /// refusals count as temporary, although some last until an operator acts, so limit your retries.
     pub fn is_worth_retrying(&self) -> bool {
         let is_early = matches!(
             self,

@@ -27,7 +27,7 @@ pub(super) enum Upkeep {
 #[derive(Args)]
 pub(super) struct Place {
     /// The directory or object store that holds the backups.
-    #[arg(value_name = "PLACE")]
+    #[arg(value_name = "ARCHIVE")]
     place: String,
 }
 

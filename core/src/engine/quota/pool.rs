@@ -97,7 +97,7 @@ impl LongRun {
     pub fn remark(&self) -> String {
         let client = self.client.as_ref().map(|name| format!(" for client {name}"));
         format!(
-            "{} has been running{} for {} s as a query or dry run; if it never returns, mend it and restart the node",
+            "{} has been running{} for {} s as a query or dry run; if it never returns, fix it and restart the node",
             self.function,
             client.unwrap_or_default(),
             self.lasts.as_secs()

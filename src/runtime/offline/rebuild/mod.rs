@@ -156,7 +156,7 @@ impl Plimsoll {
     /// A source is the folder of a node, of an embedded database, or `replica-N` in that. The state
     /// of the first one is kept. The others only add transactions that it has not evaluated. No
     /// source is changed, and the new database shares no identity with them. With groups, the
-    /// sources must together hold every group.
+    /// sources must together hold every group. [Feeds](crate::guide::feeds) start over.
     ///
     /// ```
     /// # #[tokio::main]

@@ -12,7 +12,9 @@ use crate::groups::Values;
 use crate::key::{Key, KeyRange};
 use crate::limits::{CONTRIBUTION_BYTES_MAX, ENTRY_BYTES, FRAME_BYTES_MAX, QUERY_PARTS_MAX, VALUE_BYTES_MAX};
 use crate::query::{PageEnd, Query, Scan};
+use crate::record::marks::original_of;
 use crate::table::{walk::followed_into, writing::owner_of};
+use crate::thunk::build::Active;
 use crate::thunk::lookahead::Lookahead;
 use crate::thunk::{Portion, View};
 use crate::time::Hlc;
@@ -113,10 +115,17 @@ impl Pager {
 
     /// Returns a group's part of the page. Of the single keys it reads those that it `shows`.
     pub(crate) fn part(mut self, view: &impl View, query: &Query, shows: impl Fn(&Key) -> bool) -> Values {
-        let keys: Vec<Key> = query.keys.iter().filter(|key| shows(key)).cloned().collect();
+        let asked = Vec::from_iter(query.keys.iter().filter(|key| shows(key)));
+        // Every group stores the last switch under one key, so a front names the group as for a copy.
+        let stored = |key: &&Key| {
+            original_of(key)
+                .filter(Active::is_under)
+                .unwrap_or_else(|| (*key).clone())
+        };
+        let keys = Vec::from_iter(asked.iter().map(stored));
         let (found, _) = self.read_parts(view, (&keys, &query.ranges), |_| 0);
-        let of_keys = keys.into_iter().zip(found.keys);
-        let of_keys = of_keys.filter_map(|(key, value)| Some((key, value?)));
+        let of_keys = asked.into_iter().zip(found.keys);
+        let of_keys = of_keys.filter_map(|(key, value)| Some((key.clone(), value?)));
         Values::new(of_keys.chain(found.ranges.into_iter().flatten()).collect())
     }
 

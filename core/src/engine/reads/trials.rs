@@ -74,7 +74,6 @@ impl<C: Caller> Trials<C> {
         let near = near.map_or(GroupId::FIRST, |(group, _)| group);
         let mut trial = Trial::new((at, request), near, groups_at(cx, at, now), cx.host.layout().map());
         trial.is_of_engine = !matches!(asker, Asker::Caller(_));
-        trial.is_first_group_up = cx.host.is_available(GroupId::FIRST, &cx.root, now.monotonic);
         trial.advises_at =
             matches!(asker, Asker::Claims(_)).then(|| Hlc::from_unix_millis(cx.root.time(now).unix_millis()).max(at));
         let ended = self.advance(cx, asker, trial, effects);

@@ -49,8 +49,6 @@ pub struct Trial {
     pub(crate) request: DryRunRequest,
     /// Whether the engine runs it for itself. It only looks for keys then, so any build will do.
     pub(crate) is_of_engine: bool,
-    /// Whether the first group can be asked for the active build. There are no switches without it.
-    pub(crate) is_first_group_up: bool,
     /// The group whose copy of the catalog is read.
     near: GroupId,
     /// The groups that are read in this process, with their epochs and bounds.
@@ -84,7 +82,6 @@ impl Trial {
             advises_at: None,
             request,
             is_of_engine: false,
-            is_first_group_up: false,
             near,
             rows: BTreeMap::new(),
             keys: BTreeSet::new(),
@@ -233,14 +230,18 @@ impl<S: ReplicaState> Run<'_, S> {
         snapshot.checked(read(&snapshot)).ok()
     }
 
-    /// Every group stores the last switch under the same key, so any that is here will do.
+    /// Every group stores the last switch under the same key, so any that is here will do. Otherwise
+    /// one is asked that the run has read anyway, because the others may be down.
     fn last_switch(&self, key: &Key) -> Option<Versioned> {
         let Trial { here, is_of_engine, .. } = self.trial;
         if *is_of_engine {
             return None;
         }
         let found = here.keys().find_map(|group| self.read_here(*group, |own| own.get(key)));
-        found.unwrap_or_else(|| self.trial.is_first_group_up.then(|| self.trial.get(key))?)
+        found.unwrap_or_else(|| {
+            let read = self.map.touched_by(&self.read.borrow()).iter().next();
+            self.trial.get(&copy_of(read.unwrap_or(self.trial.near), key))
+        })
     }
 
     fn scan_here(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Option<Vec<(Key, Versioned)>> {

@@ -172,7 +172,8 @@ impl<S: ReplicaState> Replica<S> {
                 let given = locked
                     .executor()
                     .unless_failed(answerable.read(locked.executor().versions()));
-                self.news.extend(given.map(|given| News::Answered(to, given)));
+                // Even if it has met damage, since the host passes on no further question until then.
+                self.news.push(News::Answered(to, given.unwrap_or_default()));
             }
             Task::Read { id, query, live_at } => _ = self.reads.insert(id, (query, live_at)),
             Task::ServeChunk { to, epoch, request } => {

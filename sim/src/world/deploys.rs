@@ -190,8 +190,10 @@ impl<C: Clients> World<C> {
         if let Some(call) = self.outside.poison_call.as_ref().filter(|_| operator.loss.is_some()) {
             call.from_us.update(|from_us| from_us.max(time_us + HOLD_US));
         }
+        // As the manual advises, a build is brought back on a sound node if there is one.
+        let is_damaged = |node| self.rot.as_ref().is_some_and(|rot| rot.has_hit_all_of(node));
         let blocked = answers().filter_map(|(node, (standing, _))| match standing {
-            Standing::Blocked(stop) => Some((stop.at, node, builds::awaited(stop)?)),
+            Standing::Blocked(stop) => Some((stop.at, is_damaged(node), node, builds::awaited(stop)?)),
             _ => None,
         });
         let blocked = blocked.min();
@@ -212,7 +214,7 @@ impl<C: Clients> World<C> {
                 operator.releases[operator.previous].build_for(node),
                 (trigger, 1_000),
             );
-        } else if let Some((record, first, build)) = blocked
+        } else if let Some((record, _, first, build)) = blocked
             // A machine can be given only its own build of a release that each one compiles.
             && let Some((node, awaited)) = ([first].into_iter().chain(0..self.outside.topology.node_count()))
                 .flat_map(|node| operator.releases.iter().map(move |release| (node, release.build_for(node))))

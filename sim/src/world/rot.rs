@@ -37,6 +37,8 @@ pub(super) struct Rot {
     next_us: u64,
     /// The machines that have not healed.
     pub(super) damaged: BTreeSet<usize>,
+    /// The machines that have the only whole replica of some group.
+    spared: BTreeSet<usize>,
 }
 
 /// Whether every block in `hit` has a replica without damage among its keys.
@@ -52,6 +54,17 @@ fn leaves_a_copy(hit: &BTreeMap<usize, Vec<BlockExtent>>) -> bool {
 }
 
 impl Rot {
+    /// Whether all replicas of this machine may be damaged.
+    pub(super) fn has_hit_all_of(&self, machine: usize) -> bool {
+        self.damaged.contains(&machine) && !self.spared.contains(&machine)
+    }
+
+    /// The machines that may be unable to heal for as long as these are `impaired`.
+    pub(super) fn stranded_by(&self, impaired: &BTreeSet<usize>) -> Vec<usize> {
+        let lacks_copy = !self.spared.is_disjoint(impaired);
+        self.damaged.iter().copied().filter(|_| lacks_copy).collect()
+    }
+
     fn draw<T: Clone>(&mut self, all: &[T]) -> Option<T> {
         all.get(self.random.below(all.len().max(1) as u64) as usize).cloned()
     }
@@ -60,7 +73,7 @@ impl Rot {
     fn strike(&mut self, mut replicas: Vec<(usize, Vec<BlockExtent>)>) -> Vec<(usize, String, Option<u64>)> {
         let mut hit = BTreeMap::from_iter(replicas.iter().map(|(machine, _)| (*machine, Vec::new())));
         if self.spread == Spread::AllButOne {
-            replicas.pop();
+            self.spared.extend(replicas.pop().map(|(machine, _)| machine));
         }
         let mut places = Vec::new();
         for (machine, blocks) in replicas.iter().cycle().take(DRAWS * replicas.len()) {
@@ -98,6 +111,7 @@ impl<C: Clients> World<C> {
             random,
             next_us: FIRST_US,
             damaged: BTreeSet::new(),
+            spared: BTreeSet::new(),
         });
     }
 
@@ -113,6 +127,7 @@ impl<C: Clients> World<C> {
         {
             return;
         }
+        rot.spared.clear();
         let mut groups = BTreeMap::<GroupId, Vec<_>>::new();
         for (machine, host) in members.iter().map(|machine| (*machine, &self.hosts[*machine])) {
             for (group, blocks) in host

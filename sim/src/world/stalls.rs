@@ -10,6 +10,7 @@ use std::fmt;
 use std::rc::Rc;
 
 use super::host::Host;
+use super::rot::Rot;
 use super::{SAMPLE_US, World};
 use crate::cost::us;
 use crate::port::{ClientRequest, ClientResponse, Clients, RequestBody, ResponseBody};
@@ -106,7 +107,7 @@ impl StallMonitor {
     }
 
     /// Whether the cluster owes a commit now: it has its majorities, and a healthy member is asked.
-    fn is_commit_due(&self, time_us: u64, members: &[usize]) -> bool {
+    fn is_commit_due(&self, time_us: u64, members: &[usize], rot: Option<&Rot>) -> bool {
         let Some(health) = &self.health else { return false };
         let is_within = |since_us: &u64, span_us: u64| time_us < since_us + span_us;
         let mut impaired = health.impaired_at(time_us as f64 / 1e6);
@@ -116,6 +117,7 @@ impl StallMonitor {
                 .is_some_and(|at| is_within(at, us(CATCHING_UP_S * 1e3)))
         };
         impaired.extend(members.iter().filter(was_down));
+        impaired.extend(rot.map(|rot| rot.stranded_by(&impaired)).unwrap_or_default());
         let waiting = self.pending.values().filter(|(_, at)| is_within(at, self.deadline_us));
         let refusing = self.refused_us.iter().filter(|(_, at)| is_within(at, REFUSAL_US));
         let mut asked = waiting.map(|(node, _)| node).chain(refusing.map(|(node, _)| node));
@@ -145,7 +147,7 @@ impl<C: Clients> World<C> {
             .iter()
             .filter(|from| members.iter().any(|to| is_blocked(**from, *to)));
         monitor.down_us.extend(blocked.map(|node| (*node, time_us)));
-        if !monitor.is_commit_due(time_us, &members) {
+        if !monitor.is_commit_due(time_us, &members, self.rot.as_ref()) {
             return;
         }
         monitor.stalled_us += SAMPLE_US;

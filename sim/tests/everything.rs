@@ -176,6 +176,19 @@ fn all_features_hold_together() {
     }
 }
 
+/// All nodes restart with other builds. One gets a query before it has evaluated its log again, and
+/// while the first group seems to be down.
+#[test]
+fn a_front_that_can_read_no_group_itself_asks_another_for_the_active_build() {
+    sweep([Draw::of(3438)]);
+}
+
+/// Every member of a group meets damage while it answers a lagging replica of another group.
+#[test]
+fn a_member_gives_contributions_again_once_it_has_healed() {
+    sweep([Draw::of(3743)]);
+}
+
 #[test]
 #[ignore = "a sweep of the long tier"]
 fn all_features_hold_together_in_many_seeds() {

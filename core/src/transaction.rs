@@ -322,8 +322,8 @@ pub enum Abort {
         limit: u64,
     },
     /// No replica could evaluate the transaction. The cluster skipped it because it crashed the
-    /// nodes, an operator [did so](crate::protocol::Change::Skip), or its thunk was removed from the
-    /// program before it was evaluated.
+    /// nodes, an operator [did so](crate::protocol::Change::Skip), or its thunk was removed from
+    /// the program before it was evaluated.
     #[error("the transaction was skipped because no replica could evaluate it; it had no effect")]
     Skipped,
     /// The id belongs to another transaction, which came first. That one has another thunk or other

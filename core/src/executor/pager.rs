@@ -116,7 +116,7 @@ impl Pager {
     /// Returns a group's part of the page. Of the single keys it reads those that it `shows`.
     pub(crate) fn part(mut self, view: &impl View, query: &Query, shows: impl Fn(&Key) -> bool) -> Values {
         let asked = Vec::from_iter(query.keys.iter().filter(|key| shows(key)));
-        // Every group stores the last switch under one key, so a front names the group as for a copy.
+        // All groups store the last switch under one key, so a front asks for it as for a copy.
         let stored = |key: &&Key| {
             original_of(key)
                 .filter(Active::is_under)

@@ -38,8 +38,8 @@ pub enum TableError {
     /// The catalog has no table of this name. Nothing happened.
     #[error("table {0} is not in the catalog; register it with the builder of the database")]
     NotRegistered(String),
-    /// A build or a migration has failed, or the table's definition was refused. A build is repeated
-    /// once its rows are corrected, and a migration when the database is next opened.
+    /// A build or a migration has failed, or the table's definition was refused. A build is
+    /// repeated once its rows are corrected, and a migration when the database is next opened.
     #[error("table {table} is not ready: {}; correct that, and open the database again", problems.join("; "))]
     Failed {
         /// The table.

@@ -142,7 +142,7 @@ impl SubmitError {
     ///
     /// An id [from the future](Abort::FromFuture) is accepted once the database's time has come
     /// near it. What the caller's role [does not allow](Refusal::NotAllowed) stays refused. Other
-    /// refusals count as temporary, although some last until an operator acts, so limit your retries.
+    /// refusals count as temporary, although some last until an operator acts, so limit retries.
     pub fn is_worth_retrying(&self) -> bool {
         let is_early = matches!(
             self,

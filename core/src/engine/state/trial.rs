@@ -230,8 +230,8 @@ impl<S: ReplicaState> Run<'_, S> {
         snapshot.checked(read(&snapshot)).ok()
     }
 
-    /// Every group stores the last switch under the same key, so any that is here will do. Otherwise
-    /// one is asked that the run has read anyway, because the others may be down.
+    /// Every group stores the last switch under the same key, so any that is here will do.
+    /// Otherwise one is asked that the run has read anyway, because the others may be down.
     fn last_switch(&self, key: &Key) -> Option<Versioned> {
         let Trial { here, is_of_engine, .. } = self.trial;
         if *is_of_engine {

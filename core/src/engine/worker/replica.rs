@@ -172,7 +172,7 @@ impl<S: ReplicaState> Replica<S> {
                 let given = locked
                     .executor()
                     .unless_failed(answerable.read(locked.executor().versions()));
-                // Even if it has met damage, since the host passes on no further question until then.
+                // Also after damage, since the host passes on no further question until then.
                 self.news.push(News::Answered(to, given.unwrap_or_default()));
             }
             Task::Read { id, query, live_at } => _ = self.reads.insert(id, (query, live_at)),

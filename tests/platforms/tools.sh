@@ -6,7 +6,7 @@ cd "$(dirname "$0")/../.."
 rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
 prefix=$(realpath -m "${CARGO_TARGET_DIR:-target}/cross-$rust")
 [ -x "$prefix/bin/cargo" ] || micromamba create -qy -p "$prefix" -c conda-forge --no-deps \
-    rust{,-src,-std-{x86_64,aarch64}-unknown-linux-gnu,-std-x86_64-{pc-windows-msvc,apple-darwin}}="$rust"
+    rust{,-src,-std-{x86_64,aarch64}-{unknown-linux-gnu,apple-darwin},-std-x86_64-pc-windows-msvc}="$rust"
 export PATH=$prefix/bin:$PATH CARGO_TARGET_DIR=$prefix/build CARGO_INCREMENTAL=0
 
 # need_packages NAME...: installs these Debian packages if one is missing.

@@ -8,7 +8,18 @@ trap 'echo "failed: $BASH_COMMAND"; tail -n 3 ./*/log-?' ERR
 # From level 4 on it acts as a later build than the one that wrote them, with other arguments of a job.
 export "API${LEVEL}_TOOL=1" "API${LEVEL}_LATER=1"
 program() { timeout 300 env -u "API${LEVEL}_TOOL" "$PLIMSOLL" "$@"; }
-unpack() { mkdir "$1" && tar --no-same-owner -xJf "$HERE/data/$1-$LEVEL.tar.xz" -C "$1"; }
+# From level 5 on an archive also has the sinks of its feeds.
+unpack() { rm -rf "$1" && mkdir "$1" && tar --no-same-owner -xJf "$HERE/data/$1-$LEVEL.tar.xz" -C "$1"; export API5_SINKS=$T/$1; }
+
+# The last phase that the program had filled in each archive, and what it expects of feeds.
+in_cluster=5 in_groups=3 in_backup=4 go_on= start_over=
+if [ "$LEVEL" -ge 5 ]; then
+    in_cluster=4 in_backup=3 go_on=continue start_over=start-over
+    # A feed goes on only if its consumer was away for less than a week, so the clock stands two hours after the writing.
+    gcc -shared -fPIC -O2 -o clock.so "$HERE/../../cli/tests/cases/clock.c" -ldl
+    echo $((($(date -ud '2025-01-15 14:00' +%s) - $(date +%s)) * 1000)) >offset
+    export LD_PRELOAD=$T/clock.so CLOCK_OFFSET_FILE=$T/offset
+fi
 
 # serve NAME N: replaces the running nodes by those of this cluster.
 serve() {
@@ -29,7 +40,7 @@ killed() {
     "$PLIMSOLL" certs client --authority "$1/cred/authority" --out "$1/cred/client"
     serve "$1" 3
     for i in 1 2 3; do PLIMSOLL_NODES=$i=127.0.0.1:$((PORT + i)) program rows "$2"; done
-    program check "$2"
+    program check "$2" $go_on
     for i in $(seq 100); do "$PLIMSOLL" status >said 2>&1 && grep -x 'the cluster is at level [0-9]*' said && return; sleep .3; done
     cat said
     return 1
@@ -43,15 +54,16 @@ filled() {
 }
 
 unpack embedded
-program read embedded/embedded
-killed cluster 5
-killed groups 3
+program read embedded/embedded $go_on
+killed cluster $in_cluster
+killed groups $in_groups
 unpack backup
 "$PLIMSOLL" backup verify backup/archive
 filled last restore backup/archive
-program check 4
+program check $in_backup $start_over
+unpack backup
 filled earlier restore backup/archive --at "$(cat backup/moment)"
-program check 3
+program check $((in_backup - 1)) $start_over
 unpack export
 filled imported import export/export.jsonl
-if [ "$LEVEL" = 3 ]; then program rows 4; else program check 4; fi
+if [ "$LEVEL" = 3 ]; then program rows $in_backup; else program check $in_backup $start_over; fi

@@ -39,9 +39,9 @@ fn begun_at(name: &str, level: Level, groups: u32) -> Cluster {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_level_rises_when_the_last_member_has_it_and_stays_after_a_restart() {
-    let [two, three, four] = [2, 3, 4].map(internal::level);
+    let [two, three, four, five] = [2, 3, 4, 5].map(internal::level);
     tokio::join!(upgrade(two, 1), upgrade(three, 1), upgrade(three, 2));
-    tokio::join!(upgrade(four, 1), upgrade(four, 2));
+    tokio::join!(upgrade(four, 1), upgrade(four, 2), upgrade(five, 1), upgrade(five, 2));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -20,7 +20,7 @@ use plimsoll_core::internal::{Administer, OwnTable, is_protected, level, stamp};
 
 #[derive(Clone)]
 pub(crate) struct Stepped {
-    /// 3 for 0.2.0, 4 for 0.3.0 and 5 for 0.4.0.
+    /// 3 for 0.2.0, 4 for 0.3.0, 5 for 0.4.0 and 6 for 0.5.0.
     pub(crate) level: u32,
     pub(crate) rows: BTreeMap<Key, Value>,
     tables: BTreeMap<&'static str, Definition>,

@@ -93,7 +93,7 @@ fn earlier_levels_read_a_row_with_exclusions_and_level_4_still_refuses_to_write_
     let annex =
         b"\x02\x01Q\x0f\xff\xff\xff\xff\x08k\x9c\x87\xca\xd8`fo\x04\x00\x13\x14\nfield\x0e\nAdmin\r\x16$\xffrow:v1\xff";
     assert!(row.as_bytes().ends_with(annex), "{row:?}");
-    for level in 3..=5 {
+    for level in 3..=6 {
         let mut rows = Stepped::at(level);
         rows.rows.insert(key.clone(), row.clone());
         match rows.call(&copy_admin()) {
@@ -123,7 +123,7 @@ fn an_exchanged_conversion_is_checked_like_an_added_one() {
 
 #[test]
 fn a_conversion_gets_the_real_rows_and_no_samples() {
-    for level in 3..=5 {
+    for level in 3..=6 {
         let mut rows = holding(level, Euros { field: 3 });
         rows.level = 5;
         rows.deploy(&table::<Cents>().version(2).evolved_from_version::<Euros>(1).into())

@@ -1,7 +1,17 @@
-//! The rules of evaluation that a record names.
+//! The rules of evaluation that a record names, and how it names them.
+
+use crate::thunk::Level;
+
+/// The bits of a wrapper's first byte that hold its stamp. The lowest two bits hold its kind, and
+/// the highest three are zero, for later levels.
+pub(super) const STAMP_BITS: u8 = STAMP_OF_6;
+
+const STAMP_OF_4: u8 = 0b100;
+const STAMP_OF_5: u8 = 0b1100;
+const STAMP_OF_6: u8 = 0b1_1100;
 
 /// The rules by which a record is evaluated. A logged record has the same outcome in every release,
-/// so a rule changes only for records that say so.
+/// so a rule changes only for records that say so, and never by the level of the replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rules {
     /// A scan pays for all own writes in its range, a reason does not name its type, and a NaN is
@@ -16,4 +26,62 @@ pub(crate) enum Rules {
     /// Those of a wrapper with the stamp of level 5: besides, a thunk may delete the failure of a
     /// job, and decode its arguments by position.
     Level5,
+    /// Those of a wrapper with the stamp of level 6.
+    Level6,
+}
+
+impl Rules {
+    /// For evaluations that are never logged, such as queries.
+    pub(crate) const LATEST: Self = Self::Level6;
+
+    /// The rules under which a coordinator at this level puts a wrapper.
+    #[inline]
+    pub(super) fn at(level: Level) -> Self {
+        match level {
+            _ if level >= Level::THIRD_STAMP => Self::Level6,
+            _ if level >= Level::SECOND_STAMP => Self::Level5,
+            _ if level >= Level::SCHEMAS => Self::Stamped,
+            _ => Self::Wrapped,
+        }
+    }
+
+    /// The [bits](STAMP_BITS) by which a wrapper names these rules.
+    #[inline]
+    pub(super) fn stamp(self) -> u8 {
+        match self {
+            Self::Bare | Self::Wrapped => 0,
+            Self::Stamped => STAMP_OF_4,
+            Self::Level5 => STAMP_OF_5,
+            Self::Level6 => STAMP_OF_6,
+        }
+    }
+
+    /// The rules of a wrapper with this first byte.
+    #[inline]
+    pub(super) fn of_wrapper(first: u8) -> Self {
+        match first {
+            _ if first & STAMP_OF_6 == STAMP_OF_6 => Self::Level6,
+            _ if first & STAMP_OF_5 == STAMP_OF_5 => Self::Level5,
+            _ if first & STAMP_OF_4 != 0 => Self::Stamped,
+            _ => Self::Wrapped,
+        }
+    }
+
+    /// The version of the thunk by which a switch names these rules. A switch has no wrapper.
+    pub(super) fn switch_version(self) -> u32 {
+        match self {
+            Self::Bare | Self::Wrapped | Self::Stamped => 1,
+            Self::Level5 => 2,
+            Self::Level6 => 3,
+        }
+    }
+
+    /// The rules of a switch of this version.
+    pub(super) fn of_switch(version: u32) -> Self {
+        match version {
+            0 | 1 => Self::Stamped,
+            2 => Self::Level5,
+            3.. => Self::Level6,
+        }
+    }
 }

@@ -3,9 +3,10 @@
 //! A logged record evaluates alike in every release, and clients do not know the level. So the
 //! coordinator writes the rules into the record before it is logged.
 
+use super::rules::Rules;
 use super::wrapped::Wrapped;
 use crate::codec::{decode_value, encode_value};
-use crate::thunk::build::{REVISED_SWITCH, is_switch};
+use crate::thunk::build::is_switch;
 use crate::thunk::job::failures;
 use crate::thunk::{Delete, DeleteRange, DeleteRanges, Level, Operation, Operations, Refuse, Thunk, protected};
 use crate::transaction::{ThunkId, Transaction};
@@ -13,13 +14,14 @@ use crate::transaction::{ThunkId, Transaction};
 /// Stamps a wrapper. A bare record has no room for a stamp, but declares what it writes: if that is
 /// protected, the record is replaced by one that does what the rules demand.
 pub fn stamp(transaction: &mut Transaction, level: Level) {
-    if level >= Level::SECOND_STAMP && is_switch(&transaction.thunk) {
-        transaction.thunk.version = REVISED_SWITCH;
-    }
     if Wrapped::is(&transaction.thunk) {
         return Wrapped::stamp(&mut transaction.arguments, level);
     }
-    if level < Level::SCHEMAS || is_switch(&transaction.thunk) {
+    if is_switch(&transaction.thunk) {
+        transaction.thunk.version = Rules::at(level).switch_version();
+        return;
+    }
+    if level < Level::SCHEMAS {
         return;
     }
     let may_delete_failures = level >= Level::SECOND_STAMP;
@@ -61,4 +63,61 @@ fn only_deletes_failures(transaction: &Transaction) -> bool {
 fn replace<T: Thunk>(transaction: &mut Transaction, thunk: &T) {
     transaction.thunk = ThunkId::of::<T>();
     transaction.arguments = encode_value(thunk).expect("a few keys are short");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::TransactionId;
+    use crate::key::Value;
+    use crate::record::{Keys, Submitted};
+    use crate::thunk::build::switch;
+    use crate::transaction::Footprint;
+
+    fn record(thunk: ThunkId, arguments: Value) -> Transaction {
+        Transaction {
+            id: TransactionId::from_u128(1),
+            thunk,
+            arguments,
+            footprint: Footprint::new(),
+        }
+    }
+
+    fn rules_of(record: &Transaction) -> Rules {
+        let call = Submitted::parse(&record.thunk, &record.arguments);
+        assert_eq!(call.error(), None);
+        call.rules()
+    }
+
+    /// These bytes are logged, so they are part of the format.
+    #[test]
+    fn a_wrapper_gets_the_stamp_of_its_level_whatever_stamp_it_came_with() {
+        let levels = [
+            (3, 0x00, Rules::Wrapped),
+            (4, 0x04, Rules::Stamped),
+            (5, 0x0c, Rules::Level5),
+            (6, 0x1c, Rules::Level6),
+        ];
+        // A version beyond one byte needs the general encoding.
+        for (version, kind) in [(1, 2), (256, 0)] {
+            let name = "pay".into();
+            let wrapped = Wrapped::new(ThunkId { name, version }, Value::from("xy"), Keys::Open);
+            let mut record = record(Wrapped::id(), wrapped.encode());
+            for (level, bits, rules) in levels.into_iter().chain(levels.into_iter().rev()) {
+                stamp(&mut record, Level::new(level));
+                assert_eq!(record.arguments.as_bytes()[0], kind | bits);
+                assert_eq!(rules_of(&record), rules);
+            }
+        }
+        assert_eq!(Rules::at(Level::CURRENT), Rules::LATEST);
+    }
+
+    #[test]
+    fn a_switch_names_the_rules_of_its_level_by_its_version() {
+        for (level, version, rules) in [(4, 1, Rules::Stamped), (5, 2, Rules::Level5), (6, 3, Rules::Level6)] {
+            let mut record = record(switch(), Value::default());
+            stamp(&mut record, Level::new(level));
+            assert_eq!((record.thunk.version, rules_of(&record)), (version, rules));
+        }
+    }
 }

@@ -9,7 +9,7 @@ use super::wrapped::{Keys, Retry, Wrapped};
 use crate::codec::{self, DecodeError};
 use crate::id::TransactionId;
 use crate::key::Value;
-use crate::thunk::build::{REVISED_SWITCH, is_switch};
+use crate::thunk::build::is_switch;
 use crate::thunk::job::{Run, wraps_program};
 use crate::thunk::{Guarded, RESERVED_PREFIX};
 use crate::transaction::{Content, ThunkId, ThunkName};
@@ -192,8 +192,7 @@ impl<'a> Submitted<'a> {
     pub(crate) fn rules(&self) -> Rules {
         match self.kind {
             Kind::Wrapped => Wrapped::rules(self.encoded),
-            Kind::Switch if self.outer.version >= REVISED_SWITCH => Rules::Level5,
-            Kind::Switch => Rules::Stamped,
+            Kind::Switch => Rules::of_switch(self.outer.version),
             Kind::Bare | Kind::Guarded | Kind::Skipped => Rules::Bare,
         }
     }

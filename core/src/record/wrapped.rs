@@ -9,8 +9,8 @@ pub(super) mod plain;
 
 use serde::{Deserialize, Serialize};
 
-use self::plain::{BOTH_STAMPS, Plain, STAMP};
-use super::rules::Rules;
+use self::plain::Plain;
+use super::rules::{Rules, STAMP_BITS};
 use crate::codec::{self, DecodeError};
 use crate::encoding::{Decode, Encode};
 use crate::id::{GroupId, TransactionId};
@@ -32,7 +32,7 @@ pub struct Wrapped {
     pub(crate) retry: Option<Retry>,
 }
 
-/// The encoding of a wrapper that is not [plain](Plain). Its first byte is 0, or the stamps.
+/// The encoding of a wrapper that is not [plain](Plain). Its first byte holds only its stamp.
 #[derive(Decode)]
 struct General(u8, Wrapped);
 
@@ -166,7 +166,7 @@ impl Wrapped {
         match Plain::parse(arguments).and_then(Plain::to_wrapped) {
             Some(wrapped) => Ok(wrapped),
             None => match codec::decode_plain(arguments.as_bytes())? {
-                General(0 | STAMP | BOTH_STAMPS, wrapped) => Ok(wrapped),
+                General(first, wrapped) if first == Rules::of_wrapper(first).stamp() => Ok(wrapped),
                 General(kind, _) => Err(DecodeError::Malformed {
                     expected: "wrapper",
                     reason: format!("unknown kind {kind}"),
@@ -177,24 +177,16 @@ impl Wrapped {
 
     /// The rules of a record with these arguments.
     pub(super) fn rules(arguments: &Value) -> Rules {
-        match arguments.as_bytes().first() {
-            Some(kind) if kind & BOTH_STAMPS == BOTH_STAMPS => Rules::Level5,
-            Some(kind) if kind & STAMP != 0 => Rules::Stamped,
-            _ => Rules::Wrapped,
-        }
+        Rules::of_wrapper(arguments.as_bytes().first().copied().unwrap_or(0))
     }
 
-    /// Sets the stamps of `level` and removes the others, whatever the client has sent.
+    /// Replaces the stamp by that of `level`, whatever the client has sent.
     pub(super) fn stamp(arguments: &mut Value, level: Level) {
-        let stamps = match level {
-            _ if level >= Level::SECOND_STAMP => BOTH_STAMPS,
-            _ if level >= Level::SCHEMAS => STAMP,
-            _ => 0,
-        };
-        if let [kind, rest @ ..] = arguments.as_bytes()
-            && kind & BOTH_STAMPS != stamps
+        let stamp = Rules::at(level).stamp();
+        if let [first, rest @ ..] = arguments.as_bytes()
+            && first & STAMP_BITS != stamp
         {
-            *arguments = Value::joined([&[(kind & !BOTH_STAMPS) | stamps], rest]);
+            *arguments = Value::joined([&[(first & !STAMP_BITS) | stamp], rest]);
         }
     }
 

@@ -14,8 +14,6 @@ use crate::transaction::ThunkId;
 pub(crate) const BUILD_BYTES: usize = 6;
 const DECLARED: &str = "plimsoll.build.";
 const SWITCH: &str = "plimsoll.switch";
-/// The version of a switch that declares its tables by the rules of level 5.
-pub(crate) const REVISED_SWITCH: u32 = 2;
 /// It lies among the keys of levels, which every group keeps and no backup holds.
 const ACTIVE: &[u8] = b"\xff\xfflevel.build";
 

@@ -30,7 +30,7 @@ impl Level {
     pub const OLDEST: Self = Self(2);
 
     /// The highest level that this release supports. It rises with releases.
-    pub const CURRENT: Self = Self(5);
+    pub const CURRENT: Self = Self(6);
 
     /// Records in the wrapper: open transactions, typed reasons that name their type, a single NaN,
     /// and described rows.
@@ -73,6 +73,9 @@ impl Level {
 
     /// Calls with declared keys whose home follows from their id.
     pub(crate) const HOMES_BY_ID: Self = Self(5);
+
+    /// Records with the third stamp.
+    pub(crate) const THIRD_STAMP: Self = Self(6);
 
     /// The name of the thunk that raises a cluster's level.
     #[doc(hidden)]

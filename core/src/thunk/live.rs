@@ -22,7 +22,7 @@ pub(super) struct Live<'a> {
 pub(super) fn is_hidden(rules: Rules, key: &Key, value: &Value, now: Hlc) -> bool {
     match rules {
         Rules::Wrapped => has_expired(value, now),
-        Rules::Bare | Rules::Stamped | Rules::Level5 => is_expired_row(key, value, now),
+        Rules::Bare | Rules::Stamped | Rules::Level5 | Rules::Level6 => is_expired_row(key, value, now),
     }
 }
 

@@ -107,7 +107,7 @@ impl<O> Queried<O> {
         cost_max: u64,
         function: impl FnOnce(&mut Evaluation<'_>) -> Result<O, Abort>,
     ) -> (Self, u64) {
-        let (rules, id, now) = (Rules::Level5, TransactionId::from_u128(0), Timestamp::last_at(at));
+        let (rules, id, now) = (Rules::LATEST, TransactionId::from_u128(0), Timestamp::last_at(at));
         let invocation = Invocation {
             id,
             thunk,

@@ -166,6 +166,18 @@ async fn a_cluster_of_level_4_with_groups_is_upgraded_under_load_without_a_faile
     upgrade(4, "begin-groups", 6).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a build of that release: `.ci/long upgrade`"]
+async fn a_cluster_of_level_5_is_upgraded_under_load_without_a_failed_call() {
+    upgrade(5, "begin", 3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a build of that release: `.ci/long upgrade`"]
+async fn a_cluster_of_level_5_with_groups_is_upgraded_under_load_without_a_failed_call() {
+    upgrade(5, "begin-groups", 6).await;
+}
+
 async fn upgrade(level: u32, begin: &str, count: u32) {
     let old = std::env::var(format!("PLIMSOLL_ROLLING_{level}")).expect("the path of that release's program");
     let site = Site::new(count);

@@ -7,15 +7,12 @@
 use super::{Keys, Wrapped};
 use crate::encoding::text_of;
 use crate::key::Value;
+use crate::record::rules::STAMP_BITS;
 use crate::transaction::{Content, ThunkId, ThunkName};
 
 /// The kinds. The general encoding begins with 0.
 const DECLARED: u8 = 1;
 const OPEN: u8 = 2;
-/// The flag of level 4, beside the kind of either encoding.
-pub(super) const STAMP: u8 = 4;
-/// That flag together with the one of level 5.
-pub(super) const BOTH_STAMPS: u8 = STAMP | 8;
 
 #[derive(Clone, Copy)]
 pub(in crate::record) struct Plain<'a> {
@@ -50,7 +47,7 @@ impl<'a> Plain<'a> {
     #[inline]
     pub(in crate::record) fn parse(encoded: &'a Value) -> Option<Self> {
         let ([kind, version, length], rest) = encoded.as_bytes().split_first_chunk()?;
-        let kind @ (DECLARED | OPEN) = kind & !BOTH_STAMPS else {
+        let kind @ (DECLARED | OPEN) = kind & !STAMP_BITS else {
             return None;
         };
         let (name, arguments) = rest.split_at_checked(usize::from(*length))?;

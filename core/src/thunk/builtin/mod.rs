@@ -53,7 +53,8 @@ pub fn register_builtins(registry: &mut Registry) -> Result<(), RegistryError> {
     registry.add::<Guarded>()?.add::<Refuse>()?.add::<Reserve>()?;
     registry.add::<Declaration>()?;
     // A log may hold the record of any level.
-    registry.add::<Raise<3>>()?.add::<Raise<4>>()?.add::<Raise<5>>()?;
+    registry.add::<Raise<3>>()?.add::<Raise<4>>()?;
+    registry.add::<Raise<5>>()?.add::<Raise<6>>()?;
     registry.add::<DeleteLater>()?;
     registry.add::<DeleteRange>()?.add::<Restoring>()?.add::<RunFailed>()?;
     registry.add::<DeleteRanges>()?.add::<Collect>()?.add::<Administer>()?;

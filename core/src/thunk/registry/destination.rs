@@ -57,7 +57,7 @@ impl Registry {
             thunk,
             arguments,
             now,
-            rules: Rules::Level5,
+            rules: Rules::LATEST,
             cost: 0,
             run: None,
             is_marked: false,

@@ -15,8 +15,7 @@ pub use crate::engine::Rollout;
 pub use crate::replica::provenance::{Program, Provenance};
 pub use crate::thunk::build::{Active, Build, Described};
 
-/// Adds bytes to the hash of a program. Tests optimise this crate, and their executables are large.
-#[inline(never)]
+/// Adds bytes to the hash of a program.
 pub fn hash(bytes: &[u8], before: u64) -> u64 {
     xxhash_rust::xxh3::xxh3_64_with_seed(bytes, before)
 }
@@ -129,7 +128,6 @@ pub fn highest_record(log: &Recovered) -> Hlc {
 }
 
 /// Whether a frame carries a part of its sender's journal.
-#[cfg(feature = "planted")]
 pub fn carries_results(frame: &crate::engine::Frame) -> bool {
     frame.carries_results()
 }

@@ -1,12 +1,13 @@
 //! How much of its machine a process uses by default, and what identifies its boot and its build.
 
 use std::fs::{File, Metadata};
-use std::io::{self, Read};
+use std::io;
 use std::sync::{LazyLock, OnceLock};
 use std::thread::available_parallelism;
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::executable::hash_file;
 use super::failure::OpenError;
 use super::library;
 use crate::driver::Budget;
@@ -79,15 +80,6 @@ fn with_library(hash: u64, library: Option<&io::Result<File>>, add: impl Fn(&Fil
         .ok()
         .and_then(|file| add(file, hash).ok())
         .unwrap_or_else(|| *UNREADABLE)
-}
-
-fn hash_file(file: &File, mut hash: u64) -> io::Result<u64> {
-    let mut piece = Vec::new();
-    while file.take(1 << 20).read_to_end(&mut piece)? > 0 {
-        hash = builds::hash(&piece, hash);
-        piece.clear();
-    }
-    Ok(hash)
 }
 
 /// What a program has said about the memory of all its replicas.

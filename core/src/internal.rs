@@ -83,7 +83,6 @@ pub fn registry_at(registry: Registry, level: Level) -> Registry {
 }
 
 /// [`Worker::hold`](crate::driver::Worker::hold) in any group.
-#[cfg(feature = "planted")]
 pub fn hold<S: crate::replica::ReplicaState>(
     worker: &crate::engine::Worker<S>,
     group: GroupId,

@@ -30,7 +30,6 @@ impl<C: Caller> Driver<C> {
     }
 
     /// Plants a bug in the core, to show that a checker finds it. Never use this in production.
-    #[cfg(feature = "planted")]
     pub fn plant(&mut self, bug: crate::protocol::Bug) {
         self.0.plant(bug);
     }

@@ -30,7 +30,6 @@ impl<S: ReplicaState> Worker<S> {
     /// Simulates that the first record of a batch takes long: the worker is at this record until it
     /// gets the batch. Returns `false` if the record is not to be evaluated, or if a helper
     /// evaluates or has evaluated it. For simulators.
-    #[cfg(feature = "planted")]
     pub fn hold(&self, batch: &Arc<Batch>) -> bool {
         self.hold_in(GroupId::ROOT, batch)
     }

@@ -26,7 +26,6 @@ pub struct Frame {
     pub(crate) notices: Vec<Notice>,
 }
 
-#[cfg(feature = "planted")]
 impl Frame {
     pub(crate) fn carries_results(&self) -> bool {
         self.envelope

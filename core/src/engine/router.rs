@@ -141,7 +141,6 @@ impl<C: Caller> Engine<C> {
     }
 
     /// Plants a bug in the protocol, to show that a checker finds it.
-    #[cfg(feature = "planted")]
     pub fn plant(&mut self, bug: protocol::Bug) {
         self.cx.root.plant(bug);
         self.cx.host.plant(bug);

@@ -234,7 +234,6 @@ impl Layout {
     }
 
     /// Plants a bug in every node with this layout. Never use it in production.
-    #[cfg(feature = "planted")]
     #[doc(hidden)]
     pub fn plant(&mut self, bug: GroupBug) {
         self.bug = Some(bug);
@@ -242,6 +241,6 @@ impl Layout {
 
     /// Whether `bug` is planted.
     pub(crate) fn is_planted(&self, bug: GroupBug) -> bool {
-        cfg!(feature = "planted") && self.bug == Some(bug)
+        self.bug == Some(bug)
     }
 }

@@ -1,6 +1,6 @@
 //! Deliberate bugs in the rules between groups, with which checkers show that they find bugs.
 
-/// A rule between groups that is left out. It can be planted only with the feature `planted`.
+/// A rule between groups that is left out. Never plant one in production.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::Display, strum::EnumString, strum::VariantArray)]
 #[strum(serialize_all = "kebab-case")]
 pub enum GroupBug {

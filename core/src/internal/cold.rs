@@ -12,19 +12,16 @@ pub fn read_here(reader: &LocalReader, mode: ReadMode, query: &Query) -> Option<
 }
 
 /// Has most reads of this disk wait.
-#[cfg(feature = "planted")]
 pub fn make_cold(disk: &crate::store::disk::SimulatedDisk) {
     disk.make_cold();
 }
 
 /// Sets whether the next read meets a bad sector. Returns whether that was still to come.
-#[cfg(feature = "planted")]
 pub fn spoil_next_read(disk: &crate::store::disk::SimulatedDisk, is_spoilt: bool) -> bool {
     disk.spoil_next_read(is_spoilt)
 }
 
 /// Empties the caches of a worker's stores, and gives their new files about so many bytes.
-#[cfg(feature = "planted")]
 pub fn starve(worker: &crate::engine::Worker<crate::replica::DiskState>, file_bytes: u64) {
     let root = worker.shared();
     for group in Vec::from_iter(worker.states().map(|(group, _)| group)) {

@@ -30,7 +30,6 @@ pub fn destination(registry: &Registry, id: TransactionId, called: (&ThunkId, &V
 }
 
 /// The partition that a handle would have sent along with a transaction.
-#[cfg(feature = "planted")]
 pub fn first_partition(layout: &Layout, registry: &Registry, transaction: &Transaction) -> Option<u64> {
     let call = Some(Header::of(transaction).call).filter(|call| call.is_open() && call.is_of_program())?;
     layout

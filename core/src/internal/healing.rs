@@ -19,7 +19,6 @@ use crate::thunk::Registry;
 use crate::time::Hlc;
 
 pub use crate::engine::HealingStatus;
-#[cfg(any(test, feature = "planted"))]
 pub use crate::store::versions::healing::BlockExtent;
 
 type NodeLog = ReplicaLog<SegmentLog<LogEntry>>;
@@ -116,7 +115,6 @@ pub fn enable(worker: Worker<DiskState>, log: &NodeLog) -> Worker<DiskState> {
 }
 
 /// All blocks of a state.
-#[cfg(any(test, feature = "planted"))]
 pub fn blocks(state: &DiskState) -> Vec<BlockExtent> {
     state.versions().extents()
 }

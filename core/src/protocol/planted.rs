@@ -1,9 +1,8 @@
 //! Deliberate bugs, with which the model check and the sweep show that they find bugs.
 //!
-//! Each one replaces a single decision of the core by a wrong one. Without the feature `planted`,
-//! no bug can be planted, and the checks for them are constants. A workspace unifies features, so
-//! the feature may be on elsewhere. Then the checks still answer no until [`Node::plant`] is
-//! called.
+//! Each one replaces a single decision of the core by a wrong one. The checks for them answer no
+//! until [`Node::plant`] is called. They are behind no feature, because a program with the test kit
+//! would then compile the core twice.
 //!
 //! [`Node::plant`]: super::node::Node
 
@@ -101,26 +100,17 @@ impl fmt::Display for Bug {
 /// Which bug is planted, if any.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Planted {
-    #[cfg(feature = "planted")]
     bug: Option<Bug>,
 }
 
 impl Planted {
     /// This bug, and no other.
-    #[cfg(feature = "planted")]
     pub(crate) const fn only(bug: Bug) -> Self {
         Self { bug: Some(bug) }
     }
 
     /// Whether `bug` is planted.
-    #[cfg(feature = "planted")]
     pub(crate) fn is(self, bug: Bug) -> bool {
         self.bug == Some(bug)
-    }
-
-    /// Whether `bug` is planted. Without the feature, none is.
-    #[cfg(not(feature = "planted"))]
-    pub(crate) const fn is(self, _: Bug) -> bool {
-        false
     }
 }

@@ -363,14 +363,12 @@ impl Notes {
     }
 
     /// Sets whether a simulated process ends when it begins this record. Then nothing is written.
-    #[cfg(feature = "planted")]
     pub(crate) fn doom(&mut self, record: Timestamp, is_doomed: bool) {
         self.doomed.retain(|other| *other != record);
         self.doomed.extend(is_doomed.then_some(record));
     }
 
     /// Lets a simulated process survive a record whose thunk will not run.
-    #[cfg(feature = "planted")]
     #[inline]
     pub(crate) fn spare_if(&mut self, record: Timestamp, is_harmless: impl FnOnce() -> bool) {
         if self.doomed.contains(&record) && self.file.is_some() && is_harmless() {
@@ -379,7 +377,6 @@ impl Notes {
     }
 
     /// Whether a [doomed](Notes::doom) record was begun.
-    #[cfg(feature = "planted")]
     pub(crate) fn has_ended(&self) -> bool {
         !self.doomed.is_empty() && self.file.is_none()
     }

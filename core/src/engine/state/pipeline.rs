@@ -170,7 +170,6 @@ impl Pipeline {
     }
 
     /// Plants a bug. For simulators.
-    #[cfg(feature = "planted")]
     pub fn plant(&self, bug: crate::engine::SpeculationBug) {
         for lane in self.line().lanes.values_mut() {
             lane.speculations.bug = Some(bug);
@@ -377,7 +376,6 @@ impl Pipeline {
 
     /// Simulates that the worker is at a record that takes long; the worker will come to this
     /// record once more. Returns whether the worker evaluates it, and not a helper. For simulators.
-    #[cfg(any(test, feature = "planted"))]
     pub(crate) fn hold(&self, group: GroupId, at: Timestamp) -> bool {
         let mut line = self.line();
         let lane = line.lane(group);

@@ -24,8 +24,7 @@ const DEPTH_MAX: usize = 128;
 /// pause finds out whether the contention is over.
 const PAUSE_RECORDS: u32 = 32;
 
-/// A deliberate bug in validation, with which checkers show that they find bugs. It can be planted
-/// only with the feature `planted`.
+/// A deliberate bug in validation, with which checkers show that they find bugs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SpeculationBug {
     /// A result is adopted whatever it has read.

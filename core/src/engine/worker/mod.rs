@@ -309,7 +309,6 @@ impl<S: ReplicaState> Worker<S> {
     }
 
     /// [`Worker::hold`] in any group.
-    #[cfg(feature = "planted")]
     pub(crate) fn hold_in(&self, group: GroupId, batch: &crate::handoff::Batch) -> bool {
         let pipeline = self.shared.pipeline();
         let may_begin = !self.credit.is_spent() && pipeline.notes().deadly().next().is_none();
@@ -323,13 +322,11 @@ impl<S: ReplicaState> Worker<S> {
 
     /// Sets whether the process ends when the worker comes to `record`: nothing is noted
     /// after that. For simulators.
-    #[cfg(feature = "planted")]
     pub fn doom(&self, record: Timestamp, is_doomed: bool) {
         self.shared.pipeline().notes().doom(record, is_doomed);
     }
 
     /// Whether that has happened. Then drop the worker, with the results of its last step.
-    #[cfg(feature = "planted")]
     pub fn has_ended(&self) -> bool {
         self.shared.pipeline().notes().has_ended()
     }

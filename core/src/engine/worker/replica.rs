@@ -469,7 +469,6 @@ impl<S: ReplicaState> Replica<S> {
     }
 
     /// Whether the next batch would be begun at once.
-    #[cfg(feature = "planted")]
     pub(super) fn is_idle(&self) -> bool {
         self.backlog.is_empty() && self.stands_before.is_none() && !self.is_quarantined && !self.is_unusable()
     }
@@ -519,7 +518,6 @@ fn next_of<S: ReplicaState>(
             *wait = Some((at, Wait::Majority));
             return None;
         }
-        #[cfg(feature = "planted")]
         notes.spare_if(at, || {
             let transaction = run.transaction_at(at).expect("it is the next record");
             let (executor, header) = (state.executor(), &Header::of(transaction));
@@ -577,7 +575,6 @@ fn next_of<S: ReplicaState>(
                     *wait = Some((at, Wait::Majority));
                     return None;
                 }
-                #[cfg(feature = "planted")]
                 pipeline
                     .notes()
                     .spare_if(at, || executor.recall((at, header), journal).is_some());

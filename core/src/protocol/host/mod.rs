@@ -395,7 +395,6 @@ impl Host {
     }
 
     /// Plants a bug in the node of every group that owns keys. Never use it in production.
-    #[cfg(feature = "planted")]
     pub fn plant(&mut self, bug: super::Bug) {
         self.groups.values_mut().for_each(|group| group.node.plant(bug));
     }

@@ -145,7 +145,6 @@ impl Node {
     }
 
     /// Plants a bug, so that a checker can show that it finds the bug. Never use it in production.
-    #[cfg(feature = "planted")]
     pub fn plant(&mut self, bug: super::Bug) {
         self.state.planted = Planted::only(bug);
         self.state.epochs.succession.plant(self.state.planted);

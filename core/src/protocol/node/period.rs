@@ -148,7 +148,6 @@ impl Period {
     }
 
     /// Plants a bug: this node continues its own stream after a restart.
-    #[cfg(feature = "planted")]
     pub(super) fn continue_stream(&mut self) {
         self.is_resumed = false;
         self.lags.remove(&self.own);

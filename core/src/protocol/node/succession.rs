@@ -158,7 +158,6 @@ impl Succession {
     }
 
     /// Plants a bug: the epoch need not end because of the restart.
-    #[cfg(feature = "planted")]
     pub(super) fn continue_stream(&mut self) {
         self.is_resumed = false;
     }

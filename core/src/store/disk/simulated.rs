@@ -297,7 +297,6 @@ impl File for SimulatedFile {
     }
 }
 
-#[cfg(any(test, feature = "planted"))]
 impl SimulatedDisk {
     /// From now on most reads would have to wait.
     pub(crate) fn make_cold(&self) {
@@ -305,7 +304,6 @@ impl SimulatedDisk {
     }
 
     /// Sets whether the next read meets a bad sector. Returns whether that was still to come.
-    #[cfg(feature = "planted")]
     pub(crate) fn spoil_next_read(&self, is_spoilt: bool) -> bool {
         std::mem::replace(&mut self.handle.medium().is_next_read_spoilt, is_spoilt)
     }

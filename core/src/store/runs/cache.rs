@@ -135,7 +135,6 @@ impl BlockCache {
     }
 
     /// Forgets all that it has. For simulators.
-    #[cfg(feature = "planted")]
     pub(in crate::store) fn clear(&self) {
         self.blocks.clear();
         self.sections.clear();

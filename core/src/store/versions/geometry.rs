@@ -44,7 +44,6 @@ impl Geometry {
     }
 
     /// Gives a few rows the structure of a large store. For tests and simulators.
-    #[cfg(any(test, feature = "planted"))]
     pub(super) fn tiny(file_bytes: u64) -> Self {
         Self {
             file_bytes,

@@ -178,7 +178,6 @@ impl DiskVersions {
 }
 
 /// Where a block lies, for tests that damage some.
-#[cfg(any(test, feature = "planted"))]
 #[derive(Clone, Debug)]
 pub struct BlockExtent {
     /// Its file, and its offset there.
@@ -189,7 +188,6 @@ pub struct BlockExtent {
     pub keys: std::ops::RangeInclusive<crate::key::Key>,
 }
 
-#[cfg(any(test, feature = "planted"))]
 impl DiskVersions {
     /// Gives new files about so many bytes, and sections of a few keys.
     pub(crate) fn use_tiny_files(&self, bytes: u64) {
@@ -199,7 +197,6 @@ impl DiskVersions {
     }
 
     /// Forgets the rows and blocks that are kept in memory only for speed.
-    #[cfg(feature = "planted")]
     pub(crate) fn evict(&mut self) {
         self.hot.erase(&crate::key::KeyRange::from(crate::key::Key::default()));
         self.store.cache.clear();

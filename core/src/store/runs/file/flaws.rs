@@ -172,7 +172,6 @@ impl RunFile {
     }
 
     /// Each block with its file and offset, for tests that damage some.
-    #[cfg(any(test, feature = "planted"))]
     pub(in crate::store) fn extents(&self, owner: &str) -> Vec<(String, u64, Hole)> {
         let (name, mut all) = (file_name(owner, self.entry.number), Vec::new());
         for section in (0..self.sections()).flat_map(|number| self.section_once(number)) {

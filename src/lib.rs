@@ -164,6 +164,7 @@ pub mod machinery {
 #[cfg(feature = "macros")]
 #[doc(hidden)]
 pub mod macros {
+    pub use plimsoll_core::internal::fields::{FieldSlot, element, read_fields};
     pub use plimsoll_core::internal::schema::Probed;
     pub use serde::{self, Deserialize, Serialize};
 

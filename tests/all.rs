@@ -11,6 +11,7 @@ mod records;
 mod shape;
 mod stepped;
 
+mod arguments;
 mod attribute;
 mod cadence;
 mod changes;

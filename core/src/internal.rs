@@ -26,6 +26,7 @@ pub mod client;
 pub mod cold;
 pub mod engine;
 pub mod feeds;
+pub mod fields;
 pub mod figures;
 pub mod groups;
 pub mod handle;

@@ -76,7 +76,6 @@ pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> syn::Result<T
     let output = output_of(&sig).map_err(|error| Error::new(error.span(), returns))?;
     let arguments = sig.inputs.iter().skip(1).map(Argument::new);
     let arguments = arguments.collect::<syn::Result<Vec<_>>>()?;
-    let fields = arguments.iter().map(|argument| argument.field(&vis));
     let handed = arguments.iter().map(Argument::handed);
     let (parameters, values): (Vec<_>, Vec<_>) = arguments.iter().map(Argument::made).unzip();
     let (docs, others): (Vec<_>, Vec<_>) = attrs.iter().partition(|attribute| attribute.path().is_ident("doc"));
@@ -92,16 +91,12 @@ pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> syn::Result<T
     let attempts = options.attempts.into_iter();
     let (timeout, backoff) = (options.timeout_ms.into_iter(), options.backoff_ms.into_iter());
     let thunk = format!("plimsoll.action.{}", name.value());
+    let holder = crate::holder::define(&vis, &kind, &arguments);
     let made = format!("The action [`{kind}`] with these arguments.");
     let statements = &block.stmts;
     Ok(quote! {
         #(#docs)*
-        #[derive(Clone, Debug, ::plimsoll::macros::Serialize, ::plimsoll::macros::Deserialize)]
-        #[serde(crate = "::plimsoll::macros::serde")]
-        #[allow(missing_docs)]
-        #vis struct #kind {
-            #(#fields,)*
-        }
+        #holder
 
         impl ::plimsoll::action::Action for #kind {
             const NAME: &'static str = #name;

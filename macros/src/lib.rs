@@ -3,6 +3,7 @@
 mod action;
 mod arguments;
 mod hash;
+mod holder;
 mod indexes;
 mod key;
 mod keys;

@@ -53,7 +53,6 @@ fn expand_as(
     let kind = format_ident!("{}", function.to_string().to_upper_camel_case(), span = function.span());
     let name = name.unwrap_or_else(|| LitStr::new(&function.to_string(), function.span()));
     let version = version.unwrap_or_else(|| LitInt::new("1", Span::call_site()));
-    let fields = arguments.iter().map(|argument| argument.field(&vis));
     let bindings: Vec<_> = arguments.iter().map(Argument::binding).collect();
     let taken = sig.inputs.iter().skip(1);
     let handed = arguments.iter().map(Argument::handed);
@@ -90,15 +89,11 @@ fn expand_as(
         }
     });
     let refusal_type = refusal_type(returned);
+    let holder = crate::holder::define(&vis, &kind, &arguments);
     let made = format!("The {word} [`{kind}`] with these arguments.");
     Ok(quote! {
         #(#docs)*
-        #[derive(Clone, Debug, ::plimsoll::macros::Serialize, ::plimsoll::macros::Deserialize)]
-        #[serde(crate = "::plimsoll::macros::serde")]
-        #[allow(missing_docs)]
-        #vis struct #kind {
-            #(#fields,)*
-        }
+        #holder
 
         impl ::plimsoll::thunk::#role for #kind {
             const NAME: &'static str = #name;

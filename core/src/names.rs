@@ -30,7 +30,8 @@ pub(crate) fn type_name<T>() -> &'static str {
     public_name(std::any::type_name::<T>())
 }
 
-fn public_name(name: &'static str) -> &'static str {
+/// The same for what that function has returned.
+pub(crate) fn public_name(name: &'static str) -> &'static str {
     // Errors hold a `&'static str`, so each name is leaked, once.
     static NAMES: Mutex<BTreeMap<&str, &str>> = Mutex::new(BTreeMap::new());
     if !name.contains(OWN) {

@@ -5,6 +5,7 @@
 //! Tests: `tests/table/actions.rs`, and under faults `cli/tests/actions/` and
 //! `sim/tests/actions.rs`.
 
+use std::any::TypeId;
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::time::Duration;
@@ -307,7 +308,7 @@ impl Registry {
             RegistryError::Twice(_) => RegistryError::ActionTwice(A::NAME),
             error => error,
         })?;
-        if A::THEN.is_some() && !self.has_type::<A::Then>() {
+        if A::THEN.is_some() && !self.has_type(&ThunkId::of::<A::Then>(), TypeId::of::<A::Then>()) {
             extended.register::<A::Then>()?;
         }
         *self = extended;

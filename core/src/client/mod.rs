@@ -13,6 +13,8 @@ pub(crate) mod quorum_read;
 pub mod staged;
 pub(crate) mod tables;
 
+use std::any::TypeId;
+
 use crate::codec::{self, DecodeError, EncodeError};
 use crate::id::TransactionId;
 use crate::key::{Key, Value};
@@ -182,7 +184,10 @@ pub(crate) fn wrap_unchecked(
 /// Whether the [arguments] of a thunk pass [`admit_wrapped`] as an open transaction. They were read
 /// back when they were encoded, so admission need not decode them again.
 pub(crate) fn is_plainly_open<T: Thunk>(registry: &Registry, thunk: &T) -> bool {
-    T::FINDS_KEYS && registry.has_type::<T>() && catch(|| thunk.footprint().is_empty()) == Ok(true)
+    fn is_empty(footprint: &dyn Fn() -> Footprint) -> bool {
+        catch(|| footprint().is_empty()) == Ok(true)
+    }
+    T::FINDS_KEYS && registry.has_type(&ThunkId::of::<T>(), TypeId::of::<T>()) && is_empty(&|| thunk.footprint())
 }
 
 /// The transaction for a dry run of a thunk. It is in the wrapper if `may_wrap` and the submitted
@@ -259,8 +264,12 @@ pub fn resolution(outcome: &Outcome) -> Result<Result<Resolution, Abort>, Decode
 /// The same as for [`encode_value`](codec::encode_value), with the bound [`RECORD_BYTES_MAX`].
 /// Replicas could not read such arguments. A panic of the type's serde code is an error too.
 pub fn arguments<T: Thunk>(thunk: &T) -> Result<Value, EncodeError> {
-    catch(|| codec::encode_value_within(thunk, RECORD_BYTES_MAX)).unwrap_or_else(|message| {
-        let reason = format!("the serde code of thunk {} panicked: {message}", ThunkId::of::<T>());
+    encode_arguments(thunk, &ThunkId::of::<T>())
+}
+
+fn encode_arguments(arguments: &dyn codec::AnyValue, thunk: &ThunkId) -> Result<Value, EncodeError> {
+    catch(|| codec::encode_value_within(arguments, RECORD_BYTES_MAX)).unwrap_or_else(|message| {
+        let reason = format!("the serde code of thunk {thunk} panicked: {message}");
         Err(EncodeError::Unsupported { reason })
     })
 }
@@ -272,10 +281,15 @@ pub fn arguments<T: Thunk>(thunk: &T) -> Result<Value, EncodeError> {
 ///
 /// The output is that of another thunk.
 pub fn output<T: Thunk>(outcome: &Outcome) -> Result<Result<T::Output, Abort>, DecodeError> {
+    output_as(outcome)
+}
+
+/// The same for all thunks whose output is an `O`.
+pub(crate) fn output_as<O: serde::de::DeserializeOwned>(outcome: &Outcome) -> Result<Result<O, Abort>, DecodeError> {
     match outcome {
         Outcome::Committed(output) => catch(|| codec::call::decode_output(output).map(Ok)).unwrap_or_else(|message| {
             Err(DecodeError::Malformed {
-                expected: std::any::type_name::<T::Output>(),
+                expected: std::any::type_name::<O>(),
                 reason: format!("its `Deserialize` panicked: {message}"),
             })
         }),

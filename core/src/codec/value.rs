@@ -16,6 +16,7 @@ pub(super) mod datum;
 mod description;
 mod details;
 pub(super) mod dialect;
+pub(super) mod erased;
 mod fault;
 pub(super) mod fit;
 pub(super) mod label;
@@ -45,6 +46,8 @@ use crate::limits::{OUTPUT_BYTES_MAX, RECORD_BYTES_MAX, VALUE_BYTES_MAX};
 
 use annex::Annexed;
 use dialect::Dialect;
+use erased::{AnyValue, Target, filled};
+use fault::Fault;
 use named::{NamedReader, Unknown};
 use read::ValueReader;
 use write::ValueWriter;
@@ -77,22 +80,23 @@ pub fn encode_value<T: Serialize + DeserializeOwned>(value: &T) -> Result<Value,
 }
 
 /// Does the same with another bound: that of arguments or of outputs.
-pub(crate) fn encode_value_within<T: Serialize + DeserializeOwned>(
-    value: &T,
-    limit: usize,
-) -> Result<Value, EncodeError> {
-    let encoded = encode_trusted(value, limit)?;
-    match decode_plain::<T>(&encoded) {
-        Ok(_) => Ok(encoded),
+pub(crate) fn encode_value_within(value: &dyn AnyValue, limit: usize) -> Result<Value, EncodeError> {
+    let encoded = write_plain(&|writer| value.write(writer), limit)?;
+    match read_plain(&encoded, value.type_name(), &mut |reader| value.check_plain(reader)) {
+        Ok(()) => Ok(encoded),
         Err(error) => Err(EncodeError::Unreadable(Box::new(error))),
     }
 }
 
 /// Does the same without reading the value back: for types of Plimsoll's own.
 pub(crate) fn encode_trusted<T: Serialize>(value: &T, limit: usize) -> Result<Value, EncodeError> {
+    write_plain(&|writer| value.serialize(writer), limit)
+}
+
+fn write_plain(write: &dyn Fn(&mut ValueWriter) -> Result<(), Fault>, limit: usize) -> Result<Value, EncodeError> {
     let mut lent = ValueWriter::lent(false);
     let writer = &mut *lent;
-    value.serialize(&mut *writer).map_err(fault::Fault::into_encode_error)?;
+    write(writer).map_err(Fault::into_encode_error)?;
     let elements = writer.check_elements();
     // A value that consists of nothing has no shape either.
     if writer.written.len() > 0 && !writer.is_bare && Dialect::spoken() != Dialect::Shapeless {
@@ -102,7 +106,7 @@ pub(crate) fn encode_trusted<T: Serialize>(value: &T, limit: usize) -> Result<Va
     if bytes > limit {
         return Err(EncodeError::Oversized { bytes, limit });
     }
-    elements.map_err(fault::Fault::into_encode_error)?;
+    elements.map_err(Fault::into_encode_error)?;
     Ok(Value::new(writer.written.bytes()))
 }
 
@@ -136,10 +140,10 @@ fn decode_by_position<'a, T: Deserialize<'a>>(value: &'a Value) -> Option<T> {
     // A field that was left out would shift the others.
     let details = call.details().filter(|details| details.skipped.is_empty())?;
     let reader = || NamedReader::new(call, Some(details), Unknown::SkipNone).with_structs_as_tuples();
-    if let Ok((decoded, _)) = reader().read::<T>() {
+    if let Ok(decoded) = reader().whole::<T>() {
         return Some(decoded);
     }
-    if let Ok(((only_field,), _)) = reader().read::<(T,)>() {
+    if let Ok((only_field,)) = reader().whole::<(T,)>() {
         return Some(only_field);
     }
     // A type without any names may also group the parts differently.
@@ -151,8 +155,14 @@ fn decode_by_position<'a, T: Deserialize<'a>>(value: &'a Value) -> Option<T> {
 /// Like [`decode_value`], but never reads named fields by position. This is for a thunk's own
 /// types, where a mismatch means that another build has changed them.
 pub(crate) fn decode_strictly<'a, T: Deserialize<'a>>(value: &'a Value) -> Result<T, DecodeError> {
+    let mut target = None;
+    read_strictly(value, &mut target)?;
+    Ok(filled(target))
+}
+
+fn read_strictly<'a>(value: &'a Value, target: &mut dyn Target<'a>) -> Result<(), DecodeError> {
     let Some(annexed) = Annexed::of(value.as_bytes()) else {
-        return decode_plain(value);
+        return read_plain(value, target.type_name(), &mut |reader| target.read_plain(reader));
     };
     let unknown = if dialect::is_exact() {
         Unknown::SkipNone
@@ -160,21 +170,32 @@ pub(crate) fn decode_strictly<'a, T: Deserialize<'a>>(value: &'a Value) -> Resul
         Unknown::Refuse
     };
     NamedReader::new(annexed, annexed.details(), unknown)
-        .read()
-        .map(|(decoded, _)| decoded)
+        .read(target)
+        .map(drop)
 }
 
-fn decode_plain<'a, T: Deserialize<'a>>(value: &'a Value) -> Result<T, DecodeError> {
+/// Has `read` read a value without an annex, as the type of this name.
+#[inline]
+fn read_plain<'a>(
+    value: &'a Value,
+    type_name: &'static str,
+    read: &mut impl FnMut(&mut ValueReader<'a>) -> Result<(), Fault>,
+) -> Result<(), DecodeError> {
     if let Some(bytes) = dialect::of_first_format(value)
-        && let Ok(decoded) = decode_bytes(bytes, false)
+        && read_bytes(bytes, false, type_name, read).is_ok()
     {
-        return Ok(decoded);
+        return Ok(());
     }
-    let decode = |bytes| decode_bytes(bytes, Dialect::spoken() != Dialect::Shapeless);
+    let mut decode = |bytes| read_bytes(bytes, Dialect::spoken() != Dialect::Shapeless, type_name, read);
     decode(value.as_bytes()).or_else(|error| label::unlabelled(value).map_or(Err(error), decode))
 }
 
-fn decode_bytes<'a, T: Deserialize<'a>>(bytes: &'a [u8], has_shape: bool) -> Result<T, DecodeError> {
+fn read_bytes<'a>(
+    bytes: &'a [u8],
+    has_shape: bool,
+    type_name: &'static str,
+    read: &mut impl FnMut(&mut ValueReader<'a>) -> Result<(), Fault>,
+) -> Result<(), DecodeError> {
     if bytes.len() > VALUE_ENCODING_BYTES_MAX {
         return Err(DecodeError::Oversized {
             bytes: bytes.len(),
@@ -182,14 +203,14 @@ fn decode_bytes<'a, T: Deserialize<'a>>(bytes: &'a [u8], has_shape: bool) -> Res
         });
     }
     let mut reader = ValueReader::new(bytes, has_shape);
-    let decoded = T::deserialize(&mut reader).map_err(fault::Fault::into_decode_error::<T>)?;
+    read(&mut reader).map_err(|fault| fault.into_decode_error(type_name))?;
     if reader.left() > 0 {
         return Err(DecodeError::TrailingBytes { bytes: reader.left() });
     }
     match reader.is_of_shape() {
-        true => Ok(decoded),
+        true => Ok(()),
         false => Err(DecodeError::OtherType {
-            expected: crate::names::type_name::<T>(),
+            expected: crate::names::public_name(type_name),
         }),
     }
 }

@@ -7,9 +7,11 @@ pub use crate::client::quorum_read::{
 };
 pub use crate::client::tables::{Chore, Upkeep, failed_jobs, waking};
 
+use crate::codec::DecodeError;
 use crate::id::TransactionId;
 use crate::key::Value;
 use crate::thunk::{Registry, Thunk};
+use crate::transaction::{Abort, Outcome};
 use crate::transaction::{ThunkId, Transaction};
 
 /// A call in the wrapper, whose footprint is left to the node that takes it unless the call
@@ -26,4 +28,13 @@ pub fn wrap_unchecked(
 /// Whether a thunk is an open transaction that needs no check. Its footprint is then all keys.
 pub fn is_plainly_open<T: Thunk>(registry: &Registry, thunk: &T) -> bool {
     crate::client::is_plainly_open(registry, thunk)
+}
+
+/// Like [`crate::client::output`], compiled once for all thunks whose output is an `O`.
+///
+/// # Errors
+///
+/// The output is of another type.
+pub fn output_as<O: serde::de::DeserializeOwned>(outcome: &Outcome) -> Result<Result<O, Abort>, DecodeError> {
+    crate::client::output_as(outcome)
 }

@@ -3,9 +3,10 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::changing::Changed;
+use super::choice::{CONVERTED_ALREADY, EARLIER_TYPES_MAX, Earlier, ReadAs, RowTypes};
 use super::entries::IndexEntries;
-use super::evolution::{CONVERTED_ALREADY, Older, carry, with_exclusions_of};
-use super::row_type::RowType;
+use super::rewriting::{AnyTable, with_exclusions_of};
 use super::{Indexing, RowError, Table, TableKey};
 use crate::codec::{self, Annexed, DecodeError, Difference, Unknown, has_same_parts, is_same_row};
 use crate::key::{Key, Value};
@@ -64,19 +65,9 @@ impl Problem {
 pub(super) trait Rows: Send + Sync {
     fn has_rule(&self) -> bool;
     fn type_name(&self) -> &'static str;
-    fn ask_for_version(&self) -> String;
-    /// Whether the table reads this value, and whether it has exactly its present type.
-    fn reads(&self, value: &Value) -> Result<bool, DecodeError>;
+    fn erased(&self) -> AnyTable<'_>;
     fn check_key(&self, row: &Key, value: &Value) -> Result<(), RowError>;
     fn check(&self, row: &Key, value: &Value) -> Result<(), RowError>;
-    /// A row that changes is read so many more `times`, which shows a random default.
-    fn audit(&self, value: &Value, times: usize) -> Result<Audited, Problem>;
-    /// The same for a sample, whose extreme values no conversion gets from level 5 on.
-    fn audit_sample(&self, sample: &Value) -> Result<Audited, Problem>;
-    /// The outline of the earlier type from which a row would be converted.
-    fn converts(&self, value: &Value) -> Option<u64>;
-    /// Fails if a conversion would change a row that the present type has written.
-    fn check_converted_once(&self, value: &Value, has_present_type: bool) -> Result<(), Problem>;
     /// Adds the entries of a stored row; `None` if it cannot be read.
     fn add_entries(&self, row: (&Key, &Value), entries: IndexEntries) -> Option<IndexEntries>;
     /// Gives a row the entries that it should have. Its value becomes `new`, or else its encoding
@@ -100,21 +91,12 @@ where
         Some(entries)
     }
 
-    fn ask_for_version(&self) -> String {
-        self.ask_for_version()
+    fn erased(&self) -> AnyTable<'_> {
+        self.erased()
     }
 
     fn type_name(&self) -> &'static str {
         std::any::type_name::<V>()
-    }
-
-    fn reads(&self, value: &Value) -> Result<bool, DecodeError> {
-        if codec::is_revised() && self.earlier_type_of(value)?.is_some() {
-            return Ok(false);
-        }
-        Ok(self
-            .encode_row(&self.read(value)?.value)
-            .is_ok_and(|present| present == *value))
     }
 
     fn check_key(&self, row: &Key, value: &Value) -> Result<(), RowError> {
@@ -124,50 +106,6 @@ where
 
     fn check(&self, row: &Key, value: &Value) -> Result<(), RowError> {
         self.decode_row(row, value).map(drop)
-    }
-
-    fn audit(&self, value: &Value, times: usize) -> Result<Audited, Problem> {
-        catch(|| audit(self, value, times))
-            .map_err(|panic| Problem::caused("makes its type or a conversion panic", &panic))?
-    }
-
-    fn audit_sample(&self, sample: &Value) -> Result<Audited, Problem> {
-        if !codec::is_revised() {
-            return self.audit(sample, 0);
-        }
-        match catch(|| self.earlier_type_of(sample)).map_err(Problem::new)? {
-            Err(error) => Err(Problem::unreadable(&error)),
-            Ok(Some(older)) => Ok(Audited {
-                rewritten: sample.clone(),
-                is_one_way: older.version != self.version || !catch(|| may_have_written(self, sample)).unwrap_or(false),
-                lack: None,
-            }),
-            Ok(None) => Self {
-                older: Default::default(),
-                ..*self
-            }
-            .audit(sample, 0),
-        }
-    }
-
-    fn converts(&self, value: &Value) -> Option<u64> {
-        Some(catch(|| self.earlier_type_of(value)).ok()?.ok()??.row_type.outline())
-    }
-
-    fn check_converted_once(&self, value: &Value, has_present_type: bool) -> Result<(), Problem> {
-        let is_converted_again = || {
-            self.older[0]?;
-            let Older { row_type, .. } = self.earlier_type_of(value).ok()??;
-            let own = unconverted(self, value)?;
-            let is_own = has_present_type && has_same_parts(value, &own)
-                || row_type.reads_variant_as_text(value) && !RowType::of::<V>().reads_variant_as_text(value);
-            let converted = || self.encode_unchecked(&self.read(value).ok()?.value).ok();
-            Some(is_own && catch(converted) != Ok(Some(own)))
-        };
-        match codec::is_revised() && catch(is_converted_again) == Ok(Some(true)) {
-            true => Err(Problem::new(CONVERTED_ALREADY.to_owned())),
-            false => Ok(()),
-        }
     }
 
     fn repair(
@@ -183,25 +121,88 @@ where
     }
 }
 
-/// A row as the table's own type reads and writes it.
-fn unconverted<K, V: Serialize + DeserializeOwned, I>(table: &Table<K, V, I>, row: &Value) -> Option<Value> {
-    let (own, _) = codec::decode_row(row, Unknown::Refuse).ok()?;
-    table.encode_unchecked(&own).ok()
-}
+impl AnyTable<'_> {
+    /// Whether the table reads this value, and whether it has exactly its present type.
+    pub(super) fn reads(&self, value: &Value) -> Result<bool, DecodeError> {
+        if codec::is_revised() && self.types.earlier_type_of(value)?.is_some() {
+            return Ok(false);
+        }
+        let (read, _) = self.read(value)?;
+        Ok(self.encode_row(&*read).is_ok_and(|present| present == *value))
+    }
 
-fn may_have_written<K, V: Serialize + DeserializeOwned, I>(table: &Table<K, V, I>, row: &Value) -> bool {
-    unconverted(table, row).is_some_and(|own| has_same_parts(row, &own))
+    /// A row that changes is read so many more `times`, which shows a random default.
+    pub(super) fn audit(&self, value: &Value, times: usize) -> Result<Audited, Problem> {
+        catch(|| audit(self, value, times))
+            .map_err(|panic| Problem::caused("makes its type or a conversion panic", &panic))?
+    }
+
+    /// The same for a sample, whose extreme values no conversion gets from level 5 on.
+    pub(super) fn audit_sample(&self, sample: &Value) -> Result<Audited, Problem> {
+        if !codec::is_revised() {
+            return self.audit(sample, 0);
+        }
+        match catch(|| self.types.earlier_type_of(sample)).map_err(Problem::new)? {
+            Err(error) => Err(Problem::unreadable(&error)),
+            Ok(Some(older)) => Ok(Audited {
+                rewritten: sample.clone(),
+                is_one_way: older.version != self.types.version
+                    || !catch(|| self.may_have_written(sample)).unwrap_or(false),
+                lack: None,
+            }),
+            Ok(None) => {
+                let types = RowTypes {
+                    earlier: &[None; EARLIER_TYPES_MAX],
+                    ..self.types
+                };
+                AnyTable { types, ..*self }.audit(sample, 0)
+            }
+        }
+    }
+
+    /// The outline of the earlier type from which a row would be converted.
+    pub(super) fn converts(&self, value: &Value) -> Option<u64> {
+        Some(
+            catch(|| self.types.earlier_type_of(value))
+                .ok()?
+                .ok()??
+                .row_type
+                .outline(),
+        )
+    }
+
+    /// Fails if a conversion would change a row that the present type has written.
+    pub(super) fn check_converted_once(&self, value: &Value, has_present_type: bool) -> Result<(), Problem> {
+        let is_converted_again = || {
+            let Earlier { row_type, .. } = self.types.earlier_type_of(value).ok()??;
+            let own = self.unconverted(value)?;
+            let is_own = has_present_type && has_same_parts(value, &own)
+                || row_type.reads_variant_as_text(value) && !self.types.own.reads_variant_as_text(value);
+            let converted = || self.encode_unchecked(&*self.read(value).ok()?.0).ok();
+            Some(is_own && catch(converted) != Ok(Some(own)))
+        };
+        match codec::is_revised() && self.types.has_earlier() && catch(is_converted_again) == Ok(Some(true)) {
+            true => Err(Problem::new(CONVERTED_ALREADY.to_owned())),
+            false => Ok(()),
+        }
+    }
+
+    /// A row as the table's own type reads and writes it.
+    fn unconverted(&self, row: &Value) -> Option<Value> {
+        self.reencoded(row, ReadAs::Own(Unknown::Refuse))
+    }
+
+    fn may_have_written(&self, row: &Value) -> bool {
+        self.unconverted(row).is_some_and(|own| has_same_parts(row, &own))
+    }
 }
 
 /// Fails for a row that the type reads without a conversion, although a look-alike has written it.
-fn check_writer<K, V: DeserializeOwned, I>(
-    table: &Table<K, V, I>,
-    [stored, rewritten]: [&Value; 2],
-) -> Result<(), Problem> {
+fn check_writer(types: &RowTypes<'_>, [stored, rewritten]: [&Value; 2]) -> Result<(), Problem> {
     let Some((before, after)) = Annexed::of(stored.as_bytes()).zip(Annexed::of(rewritten.as_bytes())) else {
         return Ok(());
     };
-    let own = RowType::of::<V>();
+    let own = types.own;
     if before.exclusions().is_some() && (own.is_excluded_by(stored) || own.reads_variant_as_text(stored)) {
         let text = "was converted from this type, which would misread it; keep the later type, or convert back with `evolved_from`";
         return Err(Problem::new(text.to_owned()));
@@ -211,7 +212,7 @@ fn check_writer<K, V: DeserializeOwned, I>(
     if before.version().is_none()
         && after.exclusions().is_some()
         && !has_same_parts(stored, rewritten)
-        && table.best_earlier(stored, 1).is_some()
+        && types.best_earlier(stored, 1).is_some()
     {
         let text = "is a row of 0.2.0 that looks like an earlier type too; wait for `table_ready` with the previous definition first";
         return Err(Problem::new(text.to_owned()));
@@ -219,17 +220,13 @@ fn check_writer<K, V: DeserializeOwned, I>(
     Ok(())
 }
 
-fn audit<K, V: Serialize + DeserializeOwned, I>(
-    table: &Table<K, V, I>,
-    stored: &Value,
-    times: usize,
-) -> Result<Audited, Problem> {
+fn audit(table: &AnyTable<'_>, stored: &Value, times: usize) -> Result<Audited, Problem> {
     let unwritable = |error| Problem::caused("cannot be written as the table's type", &error);
     let read = || {
-        let reading = table.read(stored).map_err(|error| Problem::unreadable(&error))?;
-        Ok::<_, Problem>((table.encode_row(&reading.value).map_err(unwritable)?, reading))
+        let (value, chosen) = table.read(stored).map_err(|error| Problem::unreadable(&error))?;
+        Ok::<_, Problem>((table.encode_row(&*value).map_err(unwritable)?, value, chosen))
     };
-    let (rewritten, reading) = read()?;
+    let (rewritten, value, chosen) = read()?;
     if is_same_row(stored, &rewritten) {
         return Ok(Audited {
             rewritten,
@@ -244,8 +241,8 @@ fn audit<K, V: Serialize + DeserializeOwned, I>(
     }
     let version = Annexed::of(stored.as_bytes()).map(|annexed| annexed.version().unwrap_or(1));
     if let Some((_, fit)) = version
-        .filter(|version| reading.is_converted && *version == table.version)
-        .and_then(|version| table.best_earlier(stored, version))
+        .filter(|version| chosen.is_converted() && *version == table.types.version)
+        .and_then(|version| table.types.best_earlier(stored, version))
         && let Some(field) = fit.ignored.first()
     {
         let loss = if codec::is_revised() { ", which drops it" } else { "" };
@@ -255,14 +252,14 @@ fn audit<K, V: Serialize + DeserializeOwned, I>(
             table.ask_for_version()
         )));
     }
-    if reading.is_converted {
+    if chosen.is_converted() {
         return Ok(Audited {
             rewritten,
             is_one_way: true,
             lack: None,
         });
     }
-    check_writer(table, [stored, &rewritten])?;
+    check_writer(&table.types, [stored, &rewritten])?;
     let (
         merged,
         Difference {
@@ -271,7 +268,7 @@ fn audit<K, V: Serialize + DeserializeOwned, I>(
             is_renamed,
             is_narrowed,
         },
-    ) = carry(stored, &reading.value, &reading.value).map_err(unwritable)?;
+    ) = table.carry(stored, &*value, None).map_err(unwritable)?;
     let lacks = |part: String| format!("has {part}, which the type lacks; {REMEDY}");
     match misread {
         Some(part) => Err(Problem::new(lacks(part))),

@@ -47,7 +47,12 @@ impl Definition {
         let is_same_type = before.types.outline == own;
         let was_stored = |outline: &u64| before.history.iter().any(|(stored, _)| stored == outline);
         // The earlier types that rows may still have.
-        let mut needed = Vec::from_iter(state.samples.iter().filter_map(|sample| self.rows.converts(sample)));
+        let mut needed = Vec::from_iter(
+            state
+                .samples
+                .iter()
+                .filter_map(|sample| self.rows.erased().converts(sample)),
+        );
         needed.extend(
             earlier
                 .iter()
@@ -93,7 +98,7 @@ impl Definition {
         samples
             .iter()
             .filter(|sample| version(sample) != self.types.outline.1)
-            .try_for_each(|sample| self.rows.check_converted_once(sample, has_present_type))
+            .try_for_each(|sample| self.rows.erased().check_converted_once(sample, has_present_type))
             .map_err(|problem| self.refusal(&format!("a row {}", problem.text)))
     }
 
@@ -102,13 +107,14 @@ impl Definition {
     pub(super) fn check_abandoned(&self, samples: &[Value]) -> Result<(), String> {
         let passes = |sample| {
             self.rows
+                .erased()
                 .audit_sample(sample)
                 .is_ok_and(|audited| !audited.is_one_way && audited.lack.is_none())
         };
         match samples.iter().any(passes) {
             true => Err(self.refusal(&format!(
                 "rows of a program that was rolled back look like it, and would not be converted; {}",
-                self.rows.ask_for_version()
+                self.rows.erased().ask_for_version()
             ))),
             false => Ok(()),
         }

@@ -155,8 +155,10 @@ impl Definition {
         self.rows
             .check_key(row, value)
             .map_err(|error| Problem::unreadable(&error))?;
-        self.rows.check_converted_once(value, evidence.has_present_type)?;
-        match self.rows.audit(value, times)? {
+        self.rows
+            .erased()
+            .check_converted_once(value, evidence.has_present_type)?;
+        match self.rows.erased().audit(value, times)? {
             Audited { lack: Some(lack), .. } if evidence.is_on_trial => Err(Problem::new(lack)),
             audited => Ok(audited),
         }
@@ -308,7 +310,7 @@ impl Definition {
     fn differs_from(&self, samples: &[Value]) -> Result<bool, String> {
         let _inexact = codec::inexactly();
         samples.iter().try_fold(false, |is_changed, sample| {
-            let is_same = catch(|| self.rows.reads(sample)).unwrap_or(Ok(false));
+            let is_same = catch(|| self.rows.erased().reads(sample)).unwrap_or(Ok(false));
             Ok(!is_same.map_err(|error| self.refusal(&format!("{error}; {REMEDY}")))? || is_changed)
         })
     }
@@ -372,7 +374,7 @@ impl Definition {
         // A rollback need not read all that the later type could have written, but only the real
         // rows.
         for sample in state.samples.iter().filter(|_| !(is_known || had_it && is_changed)) {
-            match self.rows.audit_sample(sample) {
+            match self.rows.erased().audit_sample(sample) {
                 Ok(Audited { lack: Some(lack), .. }) if !had_it => return Err(self.refusal(&format!("a row {lack}"))),
                 Ok(audited) => schema.is_one_way |= audited.is_one_way && !had_it,
                 Err(Problem {

@@ -13,7 +13,7 @@ use super::entries::{Index, IndexEntries, Kind};
 use super::partition::Component;
 use super::schema::Types;
 use super::{Indexing, KeyType, Table, TableKey};
-use crate::codec::{self, Outline};
+use crate::codec::{self, AnyRow, Outline};
 use crate::key::{Key, Value};
 use crate::limits::THUNK_NAME_BYTES_MAX;
 use crate::thunk::job::MAINTENANCE_PREFIX;
@@ -56,8 +56,33 @@ where
     I: Indexing<K, V> + Send + Sync + 'static,
 {
     fn from(table: Table<K, V, I>) -> Self {
+        let typed = Typed {
+            type_names: std::any::type_name::<(K, V)>(),
+            declared: table.declared,
+            key_fields: table.key_fields,
+            partition: table.partition,
+            row_type: probed::<V>(),
+            sample: codec::sample::<V>,
+        };
+        Self::of(&typed, Arc::new(table))
+    }
+}
+
+/// What a definition needs of a table's types, besides its [`Rows`].
+struct Typed {
+    type_names: &'static str,
+    declared: &'static [Index],
+    key_fields: fn(&mut Vec<&'static str>),
+    partition: Option<fn() -> Component>,
+    row_type: Probed,
+    sample: fn() -> (Vec<Box<dyn AnyRow>>, Outline),
+}
+
+impl Definition {
+    fn of(typed: &Typed, rows: Arc<dyn Rows>) -> Self {
+        let table = rows.erased();
         // The type's own code may not expect the values that it is given here.
-        let (values, outline) = catch(codec::sample::<V>).unwrap_or((
+        let (values, outline) = catch(typed.sample).unwrap_or((
             Vec::new(),
             Outline {
                 hash: 0,
@@ -65,7 +90,9 @@ where
             },
         ));
         let samples = || {
-            let encoded = values.iter().filter_map(|sample| table.encode_unchecked(sample).ok());
+            let encoded = values
+                .iter()
+                .filter_map(|sample| table.encode_unchecked(&**sample).ok());
             let (mut samples, mut bytes): (Vec<Value>, _) = (catch(|| encoded.collect()).unwrap_or_default(), 0);
             samples.dedup();
             samples.retain(|sample| {
@@ -81,33 +108,29 @@ where
                 (collected(index.key_type), fields(index.key_fields)),
             )
         };
+        let earlier = || table.types.earlier.iter().flatten();
         Self {
-            name: table.name,
-            type_names: std::any::type_name::<(K, V)>(),
-            declared: table.declared,
+            name: table.types.table,
+            type_names: typed.type_names,
+            declared: typed.declared,
             migrations: Vec::new(),
-            row_type: probed::<V>(),
-            key_type: table.key_type(),
-            partition: table.partition.map(|component| component()),
+            row_type: typed.row_type,
+            key_type: collected(table.types.key_type),
+            partition: typed.partition.map(|component| component()),
             types: Types {
-                outline: (outline.hash, table.version),
-                conversions: table.older.iter().flatten().map(|older| older.version).collect(),
-                key_fields: fields(table.key_fields),
-                index_keys: table.declared.iter().map(keys).collect(),
+                outline: (outline.hash, table.types.version),
+                conversions: earlier().map(|older| older.version).collect(),
+                key_fields: fields(typed.key_fields),
+                index_keys: typed.declared.iter().map(keys).collect(),
             },
-            earlier_outlines: table
-                .older
-                .iter()
-                .flatten()
-                .map(|older| older.row_type.outline())
-                .collect(),
+            earlier_outlines: earlier().map(|older| older.row_type.outline()).collect(),
             is_opaque: outline.is_opaque,
             samples: samples(),
             former_samples: {
                 let _inexact = codec::inexactly();
                 samples()
             },
-            rows: Arc::new(table),
+            rows,
         }
     }
 }
@@ -275,7 +298,10 @@ impl Registry {
     /// The table is registered already, or has indexes that it does not
     /// [declare](Table::declaring).
     pub fn table(&mut self, table: impl Into<Definition>) -> Result<&mut Self, RegistryError> {
-        let table = table.into();
+        self.define(table.into())
+    }
+
+    fn define(&mut self, table: Definition) -> Result<&mut Self, RegistryError> {
         let mut names: Vec<_> = table
             .declared
             .iter()

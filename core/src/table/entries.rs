@@ -171,7 +171,7 @@ impl IndexEntries {
     ) {
         let list = &mut **self.list.get_or_insert_default();
         let start = list.keys.len();
-        index.begin(&mut list.keys);
+        super::begin(index.name, &mut list.keys);
         K::encode(key, &mut list.keys);
         // Nearly all entries are empty, and that encoding needs no check.
         let content = match std::any::type_name::<V>() == "()" && index.version == 1 && takes_shortcuts() {

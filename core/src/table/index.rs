@@ -14,6 +14,7 @@ use std::marker::PhantomData;
 
 use serde::de::DeserializeOwned;
 
+use super::changing::Changed;
 use super::entries::EntriesOf;
 pub use super::entries::{Index, IndexEntries, Taken};
 use super::writing::{self, Stored};

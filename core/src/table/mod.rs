@@ -66,6 +66,8 @@
 
 mod audit;
 pub mod catalog;
+mod changing;
+mod choice;
 mod conversions;
 mod cursor;
 pub(crate) mod declaration;
@@ -85,6 +87,7 @@ pub mod number;
 mod partition;
 pub(crate) mod recent;
 mod remembered;
+mod rewriting;
 mod row_type;
 pub mod rows;
 mod schema;
@@ -116,7 +119,7 @@ use std::ops::{Bound, RangeBounds};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use self::evolution::{OLDER_TYPES_MAX, Older};
+use self::evolution::Older;
 use crate::codec::{self, Annexed, DecodeError, Dialect, EncodeError, is_same_name};
 use crate::key::{Key, KeyRange, Value, with_buffer};
 use crate::limits::TABLE_NAME_BYTES_MAX;
@@ -139,8 +142,7 @@ pub struct Table<K, V, I = ()> {
     key_fields: fn(&mut Vec<&'static str>),
     partition: Option<fn() -> partition::Component>,
     version: u32,
-    /// Read values that were written before the type of the values changed, the latest type first.
-    older: [Option<Older<V>>; OLDER_TYPES_MAX],
+    older: Older<V>,
     /// The table takes keys and returns values, and holds neither.
     types: PhantomData<fn(K) -> V>,
 }
@@ -238,6 +240,61 @@ fn is_key_type(describe: fn(&mut Vec<u8>), stored: &[u8]) -> bool {
     matches!(stored, [only] if LAST.get() == (describe as usize, *only)) || ask(describe, stored)
 }
 
+/// Fails if a stored value of `table` was written under another key type than `describe` gives.
+fn check_key_type(table: &'static str, describe: fn(&mut Vec<u8>), value: &Value) -> Result<(), RowError> {
+    let Some(stored) = Annexed::of(value.as_bytes()).map(|annexed| KeyType(annexed.key_type)) else {
+        return Ok(());
+    };
+    with_buffer(|own| {
+        describe(own);
+        stored
+            .may_be(KeyType(own))
+            .then_some(())
+            .ok_or_else(|| RowError::KeyType {
+                table,
+                stored: stored.to_string(),
+                own: KeyType(own).to_string(),
+            })
+    })
+}
+
+/// The key of a row of `table`. Like [`decode_key`], it is compiled once for each type of keys.
+fn key_of<K: TableKey>(table: &str, key: K::Borrowed<'_>) -> Key {
+    with_buffer(|bytes| {
+        begin(table, bytes);
+        K::encode(key, bytes);
+        Key::new(bytes)
+    })
+}
+
+/// Appends the bytes with which every key of a table begins.
+#[inline(always)]
+fn begin(table: &str, bytes: &mut Vec<u8>) {
+    bytes.extend_from_slice(table.as_bytes());
+    bytes.push(NAME_END);
+}
+
+#[inline]
+fn decode_key<K: TableKey>(table: &'static str, key: &Key) -> Result<K, RowError> {
+    let parts = key.as_bytes().split_at_checked(table.len());
+    let Some((_, [NAME_END, encoded @ ..])) = parts.filter(|(name, _)| is_same_name(name, table.as_bytes())) else {
+        let key = key.clone();
+        return Err(RowError::OtherTable { table, key });
+    };
+    let mut rest = encoded;
+    let decoded = match K::decode(&mut rest) {
+        Ok(decoded) if rest.is_empty() => return Ok(decoded),
+        Ok(_) => KeyError::TrailingBytes { bytes: rest.len() },
+        Err(error) => error,
+    };
+    Err(RowError::Key {
+        table,
+        key: key.clone(),
+        at: key.as_bytes().len().saturating_sub(rest.len()),
+        error: decoded,
+    })
+}
+
 /// The range of all keys of the table with this name.
 #[doc(hidden)]
 pub fn range_of(table: &str) -> KeyRange {
@@ -296,7 +353,7 @@ impl<K, V> Table<K, V> {
             key_fields: K::name_fields,
             partition: None,
             version: 1,
-            older: [None; OLDER_TYPES_MAX],
+            older: Older::NONE,
             types: PhantomData,
         }
     }
@@ -318,20 +375,7 @@ impl<K, V, I> Table<K, V, I> {
     /// Fails if a stored value was written under another key type.
     #[doc(hidden)]
     pub fn check_key_type(&self, value: &Value) -> Result<(), RowError> {
-        let Some(stored) = Annexed::of(value.as_bytes()).map(|annexed| KeyType(annexed.key_type)) else {
-            return Ok(());
-        };
-        with_buffer(|own| {
-            (self.key_type)(own);
-            stored
-                .may_be(KeyType(own))
-                .then_some(())
-                .ok_or_else(|| RowError::KeyType {
-                    table: self.name,
-                    stored: stored.to_string(),
-                    own: KeyType(own).to_string(),
-                })
-        })
+        check_key_type(self.name, self.key_type, value)
     }
 
     /// Fails for a range of one of the table's indexes, where a scan would find no rows.
@@ -358,15 +402,8 @@ impl<K, V, I> Table<K, V, I> {
     /// The first key of the table's range: no row has a lower one.
     fn first(&self) -> Key {
         let mut bytes = Vec::new();
-        self.begin(&mut bytes);
+        begin(self.name, &mut bytes);
         Key::new(bytes)
-    }
-
-    /// Appends the bytes with which every key of the table begins.
-    #[inline(always)]
-    fn begin(&self, bytes: &mut Vec<u8>) {
-        bytes.extend_from_slice(self.name.as_bytes());
-        bytes.push(NAME_END);
     }
 }
 
@@ -374,11 +411,7 @@ impl<K: TableKey, V, I> Table<K, V, I> {
     /// The key of a row. A transaction with a key of more than
     /// [`KEY_BYTES_MAX`](crate::limits::KEY_BYTES_MAX) bytes is refused when it is submitted.
     pub fn key(&self, key: K::Borrowed<'_>) -> Key {
-        with_buffer(|bytes| {
-            self.begin(bytes);
-            K::encode(key, bytes);
-            Key::new(bytes)
-        })
+        key_of::<K>(self.name, key)
     }
 
     /// The rows whose keys lie within these bounds. Any kind of bounds works: `3..7`, `"a"..="c"`,
@@ -404,7 +437,7 @@ impl<K: TableKey, V, I> Table<K, V, I> {
     /// `Table<(String, u64), _>`.
     pub fn prefix<P: PrefixOf<K>>(&self, components: P) -> KeyRange {
         let mut bytes = Vec::new();
-        self.begin(&mut bytes);
+        begin(self.name, &mut bytes);
         components.encode_prefix(&mut bytes);
         KeyRange::prefix(Key::new(bytes))
     }
@@ -438,24 +471,7 @@ impl<K: TableKey, V, I> Table<K, V, I> {
     /// `key` does not belong to this table, or is not of its key type.
     #[inline]
     pub fn decode_key(&self, key: &Key) -> Result<K, RowError> {
-        let table = self.name;
-        let parts = key.as_bytes().split_at_checked(table.len());
-        let Some((_, [NAME_END, encoded @ ..])) = parts.filter(|(name, _)| is_same_name(name, table.as_bytes())) else {
-            let key = key.clone();
-            return Err(RowError::OtherTable { table, key });
-        };
-        let mut rest = encoded;
-        let decoded = match K::decode(&mut rest) {
-            Ok(decoded) if rest.is_empty() => return Ok(decoded),
-            Ok(_) => KeyError::TrailingBytes { bytes: rest.len() },
-            Err(error) => error,
-        };
-        Err(RowError::Key {
-            table,
-            key: key.clone(),
-            at: key.as_bytes().len().saturating_sub(rest.len()),
-            error: decoded,
-        })
+        decode_key(self.name, key)
     }
 
     /// The first key above that of a row. No encoding begins another one, so no row lies between
@@ -489,7 +505,7 @@ impl<K, V: DeserializeOwned, I> Table<K, V, I> {
     pub fn decode_value(&self, key: &Key, value: &Value) -> Result<V, RowError> {
         match self.read_own(value) {
             Some(value) => Ok(value),
-            None => self.reading(key, value).map(|reading| reading.value),
+            None => self.reading(key, value).map(|(value, _)| value),
         }
     }
 
@@ -497,27 +513,11 @@ impl<K, V: DeserializeOwned, I> Table<K, V, I> {
     /// written.
     #[inline]
     fn read_own(&self, value: &Value) -> Option<V> {
-        let row = Annexed::of(value.as_bytes()).filter(|_| self.older[0].is_none() && codec::takes_shortcuts())?;
+        let row = Annexed::of(value.as_bytes()).filter(|_| self.older.is_empty() && codec::takes_shortcuts())?;
         match is_key_type(self.key_type, row.key_type) {
             true => codec::decode_exactly(row, self.version),
             false => None,
         }
-    }
-
-    #[inline(never)]
-    pub(crate) fn reading(&self, key: &Key, value: &Value) -> Result<evolution::Reading<V>, RowError> {
-        self.check_key_type(value)?;
-        self.read(value).map_err(|error| {
-            let (table, key) = (self.name, key.clone());
-            let error = match Annexed::of(value.as_bytes()) {
-                Some(annexed) => DecodeError::Row {
-                    row: KeyType(annexed.key_type).show(&key),
-                    error: Box::new(error),
-                },
-                None => error,
-            };
-            RowError::Value { table, key, error }
-        })
     }
 }
 

@@ -43,10 +43,14 @@ impl Remembered {
                 Table::new(this.table).indexed(rule).entries_of_stored(row, stored)
             },
         };
+        remembered.keep_in(evaluation);
+    }
+
+    fn keep_in(self, evaluation: &mut Evaluation<'_>) {
         let all = evaluation.tables.get_or_insert_with(|| Box::new(Vec::<Self>::new()));
         if let Some(all) = all.downcast_mut::<Vec<Self>>() {
-            all.retain(|other| other.table != table);
-            all.push(remembered);
+            all.retain(|other| other.table != self.table);
+            all.push(self);
         }
     }
 

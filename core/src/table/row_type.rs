@@ -13,6 +13,7 @@ use crate::thunk::catch;
 pub(super) struct RowType {
     pub(super) survey: fn(&Value, Unknown) -> Result<Survey, DecodeError>,
     sample_outline: fn() -> u64,
+    type_name: fn() -> &'static str,
 }
 
 impl RowType {
@@ -20,9 +21,15 @@ impl RowType {
         &const {
             Self {
                 survey: |row, unknown| codec::decode_row::<T>(row, unknown).map(|(_, survey)| survey),
-                sample_outline: || codec::sample::<T>().1.hash,
+                sample_outline: codec::outline_of::<T>,
+                type_name: std::any::type_name::<T>,
             }
         }
+    }
+
+    /// The name of the type, as errors give it.
+    pub(super) fn name(&self) -> &'static str {
+        crate::names::public_name((self.type_name)())
     }
 
     /// Reads a row, past the fields that the type lacks.

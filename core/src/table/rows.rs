@@ -3,9 +3,10 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::changing::{self, Changed, NewValue};
 use super::recent::{Rule, RuleId, Source};
 use super::remembered::Remembered;
-use super::writing::{self, Stored, Writer};
+use super::writing::Writer;
 use super::{IndexEntries, Indexing, RowError, Table, TableKey};
 use crate::codec::{self, EncodeError};
 use crate::key::{Key, KeyRange, Value};
@@ -58,28 +59,12 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
     where
         V: Serialize,
     {
-        let row = self.key(key);
-        let before = self.replaced(evaluation, &row)?;
-        if writing::is_legacy(evaluation, before.as_ref()) {
-            self.write_as_before(evaluation, &row, before, self.entries(key, value))?;
-            return evaluation.put_as(&row, value);
-        }
-        let before = before.as_ref().map(Stored::of);
-        let mut new = evaluation.encoded(&row, self.encode_over(value, before.as_ref()))?;
-        let writer = self.writer(evaluation);
-        if writer.has_no_entries(evaluation, before.as_ref()) {
-            return evaluation.put(&row, new.into_value());
-        }
-        let mut entries = match &writer.remembered {
-            Some(remembered) => {
-                let encoded = new.into_value();
-                let entries = remembered.entries_of(&row, &encoded)?;
-                new = encoded.into();
-                entries
-            }
-            None => self.entries(key, value),
+        let new = NewValue {
+            table: self.erased(),
+            value,
+            entries: &|| self.entries(key, value),
         };
-        writer.write(evaluation, &row, before.as_ref(), Some(new), &mut entries)
+        changing::put(self, evaluation, self.key(key), &new)
     }
 
     /// Removes the row at `key`.
@@ -88,15 +73,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
     ///
     /// The footprint does not declare [`key`](Table::key) as written.
     pub fn delete(&self, evaluation: &mut Evaluation<'_>, key: K::Borrowed<'_>) -> Result<(), Abort> {
-        let row = self.key(key);
-        let before = self.replaced(evaluation, &row)?;
-        if writing::is_legacy(evaluation, before.as_ref()) {
-            self.write_as_before(evaluation, &row, before, IndexEntries::default())?;
-            return evaluation.delete(&row);
-        }
-        let before = before.as_ref().map(Stored::of);
-        self.writer(evaluation)
-            .write(evaluation, &row, before.as_ref(), None, &mut IndexEntries::default())
+        changing::delete(self, evaluation, self.key(key))
     }
 
     /// The first `limit` rows of `range` in this direction, including writes of this transaction.
@@ -163,49 +140,43 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
             return Ok(None);
         };
         let value = self.decode_value(&row, &stored)?;
-        if self.has_rule()
-            && evaluation.may_write(&row)
-            && let Some(rule) = self.id()
-        {
-            // The thunk may never write the row, so a key whose encoding panics must not end it
-            // here.
-            let entries = catch(|| Some(self.entries(self.decode_key(&row).ok()?.borrowed(), &value)));
-            let source = Source { rule, row, stored };
-            evaluation.recent.get_mut().entries = entries.ok().flatten().map(|entries| (source, entries));
+        if self.has_rule() {
+            let entries = || Some(self.entries(self.decode_key(&row).ok()?.borrowed(), &value));
+            note_entries(evaluation, self, &row, stored, &entries);
         }
         Ok(Some(value))
-    }
-
-    /// The value that a write replaces. Only a table with a rule pays for reading it.
-    fn replaced(&self, evaluation: &mut Evaluation<'_>, row: &Key) -> Result<Option<Value>, Abort> {
-        match self.has_rule() {
-            true => evaluation.get(row),
-            false => evaluation.replaced(row),
-        }
-    }
-
-    /// Writes the entries of a row as the release before did.
-    fn write_as_before(
-        &self,
-        evaluation: &mut Evaluation<'_>,
-        row: &Key,
-        before: Option<Value>,
-        entries: IndexEntries,
-    ) -> Result<(), Abort> {
-        let before = before.filter(|_| self.has_rule());
-        let before = before.map(|before| self.entries_of_stored(row, &before)).transpose()?;
-        entries.write_blindly(&before.unwrap_or_default(), evaluation)
     }
 
     pub(super) fn entries_of_stored(&self, row: &Key, stored: &Value) -> Result<IndexEntries, RowError> {
         let (key, value) = self.decode_row(row, stored)?;
         Ok(self.entries(key.borrowed(), &value))
     }
+}
 
-    /// What writes the rows. A table without a rule has that of an indexed table of its name, if
-    /// this transaction has written through one: so it may `save` a row whose table it has indexed.
-    #[inline]
-    pub(super) fn writer(&self, evaluation: &mut Evaluation<'_>) -> Writer<'_> {
+/// Keeps the `entries` of a row that was read, if the thunk may go on to write it.
+fn note_entries(
+    evaluation: &mut Evaluation<'_>,
+    rule: &dyn Rule,
+    row: &Key,
+    stored: Value,
+    entries: &dyn Fn() -> Option<IndexEntries>,
+) {
+    if evaluation.may_write(row)
+        && let Some(rule) = rule.id()
+    {
+        // The thunk may never write the row, so a key whose encoding panics must not end it here.
+        let entries = catch(entries).ok().flatten();
+        let row = row.clone();
+        evaluation.recent.get_mut().entries = entries.map(|entries| (Source { rule, row, stored }, entries));
+    }
+}
+
+impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Changed for Table<K, V, I> {
+    fn has_entries(&self) -> bool {
+        self.has_rule()
+    }
+
+    fn writer(&self, evaluation: &mut Evaluation<'_>) -> Writer<'_> {
         let (table, declared) = (self.name, self.declared);
         if let Some(rule) = self.indexes.rule() {
             Remembered::note::<K, V>(evaluation, (table, declared), rule);
@@ -227,7 +198,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Rule for Table<K, V, I
 
     fn id(&self) -> Option<RuleId> {
         let decode: fn(&Self, &Key, &Value) -> _ = Self::entries_of_stored;
-        (self.older[0].is_none() && codec::takes_shortcuts()).then(|| RuleId {
+        (self.older.is_empty() && codec::takes_shortcuts()).then(|| RuleId {
             code: [
                 decode as usize,
                 self.key_type as usize,

@@ -40,7 +40,7 @@ use crate::record::{Header, Kind, Rules, Submitted};
 use crate::table::deletion::DeleteLater;
 use crate::time::Timestamp;
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId, ThunkName, Transaction, hash_of_name};
-use arguments::Arguments;
+
 use code::{Code, CodeOf, Types};
 use meters::Function;
 
@@ -213,20 +213,23 @@ impl Registry {
     /// The name and version are taken, the name is not allowed, or the registry holds
     /// [`THUNKS_MAX`] thunks already. Then nothing has changed.
     pub fn register<T: Thunk>(&mut self) -> Result<&mut Self, RegistryError> {
-        if T::NAME.starts_with(RESERVED_PREFIX) {
-            return Err(RegistryError::Reserved { name: T::NAME.into() });
+        let code = CodeOf::<T>::new(Some(arguments::of::<T>()));
+        self.add_of_program(ThunkId::of::<T>(), Arc::new(code))
+    }
+
+    fn add_of_program(&mut self, id: ThunkId, code: Arc<dyn Code>) -> Result<&mut Self, RegistryError> {
+        if id.name.starts_with(RESERVED_PREFIX) {
+            let name = id.name.to_string();
+            return Err(RegistryError::Reserved { name });
         }
-        self.add_with::<T>(Some(arguments::of::<T>()))
+        check_name(&id.name)?;
+        self.add_code(id, code)
     }
 
-    /// Adds a thunk, which may be one of Plimsoll's own.
+    /// Adds a thunk of Plimsoll's own.
     pub(crate) fn add<T: Thunk>(&mut self) -> Result<&mut Self, RegistryError> {
-        self.add_with::<T>(None)
-    }
-
-    fn add_with<T: Thunk>(&mut self, arguments: Option<Box<dyn Arguments>>) -> Result<&mut Self, RegistryError> {
         check_name(T::NAME)?;
-        self.add_code(ThunkId::of::<T>(), Arc::new(CodeOf::<T>::new(arguments)))
+        self.add_code(ThunkId::of::<T>(), Arc::new(CodeOf::<T>::new(None)))
     }
 
     fn add_code(&mut self, id: ThunkId, code: Arc<dyn Code>) -> Result<&mut Self, RegistryError> {
@@ -515,10 +518,9 @@ impl Registry {
         self.find(thunk).map(|code| code.finds_keys())
     }
 
-    /// Whether `T` itself is registered, and no other type under its name.
-    pub(crate) fn has_type<T: Thunk>(&self) -> bool {
-        let code = self.find(&ThunkId::of::<T>());
-        code.is_some_and(|code| code.thunk_type() == Some(TypeId::of::<T>()))
+    /// Whether this very type is registered as `thunk`, and no other one under its name.
+    pub(crate) fn has_type(&self, thunk: &ThunkId, of: TypeId) -> bool {
+        self.find(thunk).is_some_and(|code| code.thunk_type() == Some(of))
     }
 
     /// The [hash of this thunk's source](Thunk::BODY_HASH), if it is registered and has one.

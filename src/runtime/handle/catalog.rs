@@ -19,7 +19,7 @@ use crate::schedule::FAILURES;
 use crate::table::catalog::{self, TABLES, TableState};
 use crate::table::{Definition, KeyType, name_in, range_of};
 use crate::thunk::{DeleteRanges, RESERVED_PREFIX, Refuse, Restoring, Thunk};
-use crate::transaction::{Abort, ThunkId};
+use crate::transaction::{Abort, Footprint, ThunkId};
 
 /// How often the catalog is read while a build is awaited.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
@@ -308,15 +308,15 @@ impl Plimsoll {
 
     /// Refuses a built-in thunk that would write to a registered table with indexes.
     pub(super) fn check_indexes_kept<T: Thunk>(&self, thunk: &T) -> Result<(), NotSubmitted> {
-        let is_built_in = T::NAME.starts_with(RESERVED_PREFIX);
-        match is_built_in
-            .then(|| self.registry().bypassed_by(|| thunk.footprint()))
-            .flatten()
-        {
-            Some(table) => Err(NotSubmitted::BypassesIndexes {
-                thunk: ThunkId::of::<T>(),
-                table,
-            }),
+        match T::NAME.starts_with(RESERVED_PREFIX) {
+            true => self.check_built_in(&|| thunk.footprint(), ThunkId::of::<T>()),
+            false => Ok(()),
+        }
+    }
+
+    fn check_built_in(&self, footprint: &dyn Fn() -> Footprint, thunk: ThunkId) -> Result<(), NotSubmitted> {
+        match self.registry().bypassed_by(footprint) {
+            Some(table) => Err(NotSubmitted::BypassesIndexes { thunk, table }),
             None => Ok(()),
         }
     }
@@ -343,7 +343,7 @@ impl Plimsoll {
             settled => settled?,
         };
         // Its output is empty, like that of this thunk.
-        match committed::<Refuse>(&settlement) {
+        match committed::<<Refuse as Thunk>::Output>(&settlement) {
             Err(SubmitError::Aborted {
                 abort: Abort::Refused(why),
                 ..

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 use tracing::Instrument;
 
@@ -26,11 +27,11 @@ use crate::runtime::mail::calls::{Calls, NotTaken};
 use plimsoll_core::internal::engine::Call;
 
 use crate::runtime::time::wall;
-use crate::thunk::{Registry, Resolution, Resolve, Thunk};
+use crate::thunk::{Registry, Resolution, Thunk};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, LOG_TARGET, Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_core::internal::arguments::Ignored;
-use plimsoll_core::internal::client::{is_plainly_open, wrap_unchecked};
+use plimsoll_core::internal::client::{is_plainly_open, output_as, wrap_unchecked};
 use plimsoll_core::internal::groups::destination;
 
 /// A handle on a database. A clone is another handle on the same database. When the last handle is
@@ -75,6 +76,14 @@ impl fmt::Debug for Plimsoll {
         let nodes: Vec<_> = replicas.iter().map(|replica| replica.node).collect();
         f.debug_tuple("Plimsoll").field(&nodes).finish()
     }
+}
+
+/// A call without its type. What follows the encoding is compiled once for all thunks.
+struct EncodedCall {
+    thunk: ThunkId,
+    arguments: Value,
+    /// See [`is_plainly_open`].
+    is_plainly_open: bool,
 }
 
 /// The outcome of a transaction.
@@ -142,12 +151,21 @@ impl Plimsoll {
         // Checks for room first, so that nothing is built and then thrown away.
         self.shared.check_room().map_err(SubmitError::Refused)?;
         self.check_indexes_kept(thunk)?;
+        let call = self.encode(thunk)?;
+        committed(&self.settle_under_new_id(call).await?)
+    }
+
+    fn encode<T: Thunk>(&self, thunk: &T) -> Result<EncodedCall, SubmitError> {
         let arguments = client::arguments(thunk)?;
-        let called = (&ThunkId::of::<T>(), &arguments, self.is_plainly_open(thunk));
-        let Settled {
-            mut settlement,
-            is_sole,
-        } = self.settle_thunk(None, called).await?;
+        Ok(EncodedCall {
+            is_plainly_open: self.is_plainly_open(thunk),
+            thunk: ThunkId::of::<T>(),
+            arguments,
+        })
+    }
+
+    async fn settle_under_new_id(&self, call: EncodedCall) -> Result<Settlement, SubmitError> {
+        let Settled { settlement, is_sole } = self.settle_thunk(None, &call).await?;
         let is_mistimed = matches!(
             &settlement.outcome,
             Outcome::Aborted(Abort::Expired { .. } | Abort::FromFuture { .. })
@@ -155,9 +173,13 @@ impl Plimsoll {
         if is_mistimed && is_sole {
             // The id was made here, and no earlier attempt can have had an effect. So this
             // machine's clock is far from the database's time, which is known now.
-            settlement = self.settle_thunk(None, called).await?.settlement;
+            return Ok(self.settle_thunk(None, &call).await?.settlement);
         }
-        committed::<T>(&settlement)
+        Ok(settlement)
+    }
+
+    async fn settle_under(&self, id: TransactionId, call: EncodedCall) -> Result<Settlement, SubmitError> {
+        Ok(self.settle_thunk(Some(id), &call).await?.settlement)
     }
 
     /// Submits a transaction under an id that the caller has chosen: a UUIDv7 of the present time.
@@ -182,12 +204,8 @@ impl Plimsoll {
     ) -> Result<Committed<T::Output>, SubmitError> {
         // Checks for room first, so that nothing is built and then thrown away.
         self.shared.check_room().map_err(SubmitError::Refused)?;
-        let called = (
-            &ThunkId::of::<T>(),
-            &client::arguments(thunk)?,
-            self.is_plainly_open(thunk),
-        );
-        committed::<T>(&self.settle_thunk(Some(id), called).await?.settlement)
+        let call = self.encode(thunk)?;
+        committed(&self.settle_under(id, call).await?)
     }
 
     /// Submits a transaction whose thunk is known by name, with encoded arguments: for gateways and
@@ -204,10 +222,12 @@ impl Plimsoll {
         arguments: Value,
     ) -> Result<Settlement, SubmitError> {
         self.shared.check_room().map_err(SubmitError::Refused)?;
-        Ok(self
-            .settle_thunk(Some(id), (&thunk, &arguments, false))
-            .await?
-            .settlement)
+        let call = EncodedCall {
+            thunk,
+            arguments,
+            is_plainly_open: false,
+        };
+        self.settle_under(id, call).await
     }
 
     /// The id of a call, and its group and first partition if they are known.
@@ -233,9 +253,14 @@ impl Plimsoll {
     fn settle_thunk<'a>(
         &'a self,
         given: Option<TransactionId>,
-        (thunk, arguments, is_plainly_open): (&'a ThunkId, &'a Value, bool),
+        call: &'a EncodedCall,
     ) -> Compiled<'a, Result<Settled, SubmitError>> {
         Box::pin(async move {
+            let &EncodedCall {
+                ref thunk,
+                ref arguments,
+                is_plainly_open,
+            } = call;
             let (registry, began) = (self.registry(), Instant::now());
             let ((id, group, partition), mut first) = (self.steer(&registry, given, (thunk, arguments)), None);
             let admit = || client::admit_wrapped(&registry, id, thunk, arguments);
@@ -455,7 +480,7 @@ impl Plimsoll {
         loop {
             let resolve = client::resolve(self.next_id(), target.attempt(number));
             let settlement = self.settle(resolve).await.map_err(failed)?;
-            match committed::<Resolve>(&settlement).map_err(failed)?.output {
+            match committed::<Resolution>(&settlement).map_err(failed)?.output {
                 // The transaction may have taken effect in the next attempt. If there is none yet,
                 // cancelling that ends the transaction.
                 Resolution::Aborted { abort, .. } if abort.ends_attempt() => number += 1,
@@ -505,13 +530,13 @@ impl Plimsoll {
 }
 
 /// Converts a settlement to the typed answer.
-pub(crate) fn committed<T: Thunk>(settlement: &Settlement) -> Result<Committed<T::Output>, SubmitError> {
+pub(crate) fn committed<O: DeserializeOwned>(settlement: &Settlement) -> Result<Committed<O>, SubmitError> {
     let (id, timestamp) = (settlement.id, settlement.effective);
     if let Outcome::Aborted(abort) = &settlement.outcome {
         let abort = abort.clone();
         return Err(SubmitError::Aborted { id, timestamp, abort });
     }
-    match client::output::<T>(&settlement.outcome) {
+    match output_as(&settlement.outcome) {
         Ok(Ok(output)) => Ok(Committed { id, timestamp, output }),
         Ok(Err(abort)) => Err(SubmitError::Aborted { id, timestamp, abort }),
         Err(error) => Err(SubmitError::Output { id, timestamp, error }),

@@ -360,7 +360,7 @@ fn told<T: Thunk>(ended: Ended) -> Result<StagedCommitted<T::Output>, StagedErro
     let runs = ended.runs;
     match ended.end {
         End::Settled(settlement) => Ok(StagedCommitted {
-            committed: committed::<T>(&settlement).map_err(StagedError::Submit)?,
+            committed: committed(&settlement).map_err(StagedError::Submit)?,
             runs,
             has_reserved: ended.has_reserved,
         }),

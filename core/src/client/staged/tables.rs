@@ -17,11 +17,11 @@ impl Stage {
         key: &Key,
         value: &Value,
     ) -> Result<V, RowError> {
-        let reading = table.reading(key, value)?;
-        if reading.is_partial {
+        let (value, chosen) = table.reading(key, value)?;
+        if chosen.is_partial {
             self.mailbox.note_partial(key);
         }
-        Ok(reading.value)
+        Ok(value)
     }
 
     /// The row of `table` at `key`. Returns `None` if there is none.

@@ -7,19 +7,22 @@ use serde::de::{DeserializeOwned, DeserializeSeed, MapAccess};
 use super::annex::Annexed;
 use super::description::Tag;
 use super::dialect::Dialect;
+use super::erased::{AnyRow, AnyValue, Target, filled};
 use super::fault::Fault;
 use super::named::{Unknown, flat_hash};
 use super::parsed::{Draft, Parsed};
 use super::read::ValueReader;
-use super::row::{complete, decode_row, encode_row, first_details};
+use super::row::{complete, encode_row, first_details, read_row};
+use super::sample::outline_of;
 use super::shortcuts::takes_shortcuts;
 use super::tree::Tree;
-use super::{VALUE_ENCODING_BYTES_MAX, decode_bytes, decode_strictly, encode_value_within};
+use super::write::ValueWriter;
+use super::{VALUE_ENCODING_BYTES_MAX, encode_value_within, read_bytes, read_strictly};
 use crate::codec::{DecodeError, EncodeError};
 use crate::key::Value;
 
 /// The value with the names of its fields and variants; `None` if it cannot be read by them.
-pub(crate) fn by_name<T: Serialize + DeserializeOwned>(value: &T) -> Option<Value> {
+pub(crate) fn by_name(value: &dyn AnyRow) -> Option<Value> {
     let named = encode_row(value, &[], 1).ok()?;
     Annexed::of(named.as_bytes()).is_some().then_some(named)
 }
@@ -34,16 +37,12 @@ pub(crate) struct Output {
 
 impl Output {
     /// Fails like [`encode_value_within`].
-    pub(crate) fn of<T: Serialize + DeserializeOwned>(
-        value: &T,
-        limit: usize,
-        is_named: bool,
-    ) -> Result<Self, EncodeError> {
+    pub(crate) fn of(value: &dyn AnyValue, limit: usize, is_named: bool) -> Result<Self, EncodeError> {
         let has_plain_encoding = |Draft { writer }: &Draft| {
             !writer.is_bare
                 && !writer.needs_description
                 && writer.written.len() <= limit.min(VALUE_ENCODING_BYTES_MAX)
-                && decode_bytes::<T>(writer.written.bytes(), true).is_ok()
+                && is_readable_as(value, writer.written.bytes())
         };
         let is_tried = is_named && takes_shortcuts() && Dialect::spoken() != Dialect::Shapeless;
         let draft = is_tried.then(|| draft_of(value)).flatten().filter(has_plain_encoding);
@@ -56,7 +55,7 @@ impl Output {
 
     /// Adds the names if they were asked for. A value without names or without bytes stays plain,
     /// and so does one that cannot be read by name.
-    pub(crate) fn finish<T: Serialize + DeserializeOwned>(self, value: &T) -> Value {
+    pub(crate) fn finish(self, value: &dyn AnyRow) -> Value {
         let Self { plain, is_named, draft } = self;
         if !is_named || plain.as_bytes().is_empty() {
             return plain;
@@ -73,16 +72,26 @@ impl Output {
     }
 }
 
-fn draft_of<T: Serialize>(value: &T) -> Option<Draft> {
-    Draft::write(None, &|writer| value.serialize(writer)).ok()
+fn draft_of(value: &dyn AnyValue) -> Option<Draft> {
+    Draft::write(None, &|writer| value.write(writer)).ok()
+}
+
+/// Whether these bytes are a plain value of the same type as `value`.
+fn is_readable_as(value: &dyn AnyValue, bytes: &[u8]) -> bool {
+    read_bytes(bytes, true, value.type_name(), &mut |reader| value.check_plain(reader)).is_ok()
 }
 
 /// Decodes an output, and skips the fields that a later build has added.
 pub(crate) fn decode_output<T: DeserializeOwned>(output: &Value) -> Result<T, DecodeError> {
-    decode_strictly(output).or_else(|error| {
-        decode_row(output, Unknown::Survey)
-            .map(|(output, _)| output)
-            .map_err(|_| error)
+    let mut target = None;
+    read_output(output, &mut target, outline_of::<T>)?;
+    Ok(filled(target))
+}
+
+fn read_output<'a>(output: &'a Value, target: &mut dyn Target<'a>, outline: fn() -> u64) -> Result<(), DecodeError> {
+    read_strictly(output, target).or_else(|error| match read_row(output, Unknown::Survey, target, outline) {
+        Ok(_) => Ok(()),
+        Err(_) => Err(error),
     })
 }
 
@@ -122,5 +131,9 @@ impl<'de> MapAccess<'de> for Fields<'_, 'de> {
 /// A hash that stays when fields are moved, widened, or added with an empty default. It is stored.
 pub(crate) fn hash_by_name<T: Serialize>(value: &T) -> Option<u64> {
     let flat = takes_shortcuts().then(|| flat_hash::of(value)).flatten();
-    flat.or_else(|| draft_of(value)?.reader(None).hash().ok())
+    flat.or_else(|| hash_of_draft(&|writer| value.serialize(writer)))
+}
+
+fn hash_of_draft(write: &dyn Fn(&mut ValueWriter) -> Result<(), Fault>) -> Option<u64> {
+    Draft::write(None, write).ok()?.reader(None).hash().ok()
 }

@@ -8,7 +8,7 @@ use crate::limits::{EMPTY_ELEMENTS_MAX, VALUE_NESTING_MAX};
 /// Why a value was not written or read. The cause is boxed, because it travels through every call
 /// of a serde implementation.
 #[derive(Debug)]
-pub(super) struct Fault(Box<Cause>);
+pub(crate) struct Fault(Box<Cause>);
 
 #[derive(Debug)]
 enum Cause {
@@ -53,13 +53,14 @@ impl Fault {
         }
     }
 
-    pub(super) fn into_decode_error<T>(self) -> DecodeError {
+    /// The error for a value of the type with this [name](std::any::type_name).
+    pub(super) fn into_decode_error(self, type_name: &'static str) -> DecodeError {
         match *self.0 {
             Cause::TooDeep => DecodeError::TooDeep {
                 limit: VALUE_NESTING_MAX,
             },
             cause => DecodeError::Malformed {
-                expected: crate::names::type_name::<T>(),
+                expected: crate::names::public_name(type_name),
                 reason: cause.to_string(),
             },
         }

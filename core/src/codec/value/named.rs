@@ -20,6 +20,7 @@ use super::counted::take_number;
 use super::description::Tag;
 use super::details::Details;
 use super::dialect::is_exact;
+use super::erased::Target;
 use super::fault::Fault;
 use super::read::{ValueReader, as_text, with_sign};
 use super::shortcuts::takes_shortcuts;
@@ -67,7 +68,7 @@ pub(super) struct Names {
     pub(super) suspects: BTreeSet<(String, &'static str)>,
 }
 
-pub(super) struct NamedReader<'de> {
+pub(crate) struct NamedReader<'de> {
     plain: ValueReader<'de>,
     description: &'de [u8],
     /// The part of the description that is not read yet.
@@ -113,13 +114,15 @@ impl<'de> NamedReader<'de> {
         self
     }
 
-    /// Reads the whole value.
-    #[inline]
-    pub(super) fn read<T: Deserialize<'de>>(mut self) -> Result<(T, Survey), DecodeError> {
-        Ok((self.whole().map_err(Fault::into_decode_error::<T>)?, self.survey))
+    /// Reads the whole value into `target`.
+    pub(super) fn read(mut self, target: &mut dyn Target<'de>) -> Result<Survey, DecodeError> {
+        match target.read_named(&mut self).and_then(|()| self.check_end()) {
+            Ok(()) => Ok(self.survey),
+            Err(fault) => Err(fault.into_decode_error(target.type_name())),
+        }
     }
 
-    /// The same without the survey.
+    /// Reads the whole value.
     #[inline]
     pub(super) fn whole<T: Deserialize<'de>>(&mut self) -> Result<T, Fault> {
         let mut decoded = T::deserialize(&mut *self);
@@ -138,7 +141,7 @@ impl<'de> NamedReader<'de> {
 
     /// Fails unless all of the value was read.
     #[inline]
-    fn check_end(&self) -> Result<(), Fault> {
+    pub(super) fn check_end(&self) -> Result<(), Fault> {
         match self.rest.is_empty() && self.plain.left() == 0 {
             true => Ok(()),
             false => Err(Fault::new("the type leaves a part of it unread")),

@@ -13,7 +13,7 @@ use crate::encoding::text_of;
 use crate::limits::{EMPTY_ELEMENTS_MAX, VALUE_NESTING_MAX};
 
 /// Reads one value.
-pub(super) struct ValueReader<'de> {
+pub(crate) struct ValueReader<'de> {
     /// The bytes that are not read yet.
     rest: &'de [u8],
     /// The bytes behind the value.

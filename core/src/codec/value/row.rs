@@ -1,6 +1,5 @@
 //! Values that are read by name: the rows of tables, and the arguments of jobs.
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::super::{DecodeError, EncodeError};
@@ -8,13 +7,14 @@ use super::annex::{Annexed, append_annex, push_links};
 use super::description::Tag;
 use super::details::{Details, encode_names};
 use super::dialect::is_exact;
+use super::erased::{AnyRow, Target, filled};
 use super::fault::Fault;
 use super::label;
 use super::named::{NamedReader, Survey, Unknown};
 use super::new_row::{DescribeKey, NewRow, check_size};
 use super::parsed::Draft;
-use super::sample::sample;
-use super::{decode_plain, encode_value};
+use super::sample::outline_of;
+use super::{encode_value_within, read_plain};
 use crate::key::{Value, with_buffer};
 use crate::limits::VALUE_BYTES_MAX;
 use crate::time::Hlc;
@@ -22,20 +22,15 @@ use crate::time::Hlc;
 /// A hash map of two entries does not come out in the same order so many times in a row.
 const ORDER_TRIALS: usize = 64;
 
-/// Like [`encode_value`], with an annex that describes the value and names the type of its key. So
-/// the value may be of any type that serde can read back.
-pub(crate) fn encode_row<T: Serialize + DeserializeOwned>(
-    value: &T,
-    key_type: &[u8],
-    version: u32,
-) -> Result<Value, EncodeError> {
+/// Like [`encode_value`](super::encode_value), with an annex that describes the value and names the
+/// type of its key. So the value may be of any type that serde can read back.
+pub(crate) fn encode_row(value: &dyn AnyRow, key_type: &[u8], version: u32) -> Result<Value, EncodeError> {
     draft_row(value, &|out| out.extend_from_slice(key_type), version).map(NewRow::into_value)
 }
 
 /// The same for a row that may still get links.
-#[inline]
-pub(crate) fn draft_row<'k, T: Serialize + DeserializeOwned>(
-    value: &T,
+pub(crate) fn draft_row<'k>(
+    value: &dyn AnyRow,
     key_type: DescribeKey<'k>,
     version: u32,
 ) -> Result<NewRow<'k>, EncodeError> {
@@ -45,8 +40,8 @@ pub(crate) fn draft_row<'k, T: Serialize + DeserializeOwned>(
 
 /// Tries the other forms of a row, after `error` with these details.
 #[cold]
-fn draft_otherwise<'k, T: Serialize + DeserializeOwned>(
-    value: &T,
+fn draft_otherwise<'k>(
+    value: &dyn AnyRow,
     key_type: DescribeKey<'k>,
     mut details: Option<Details<'_>>,
     mut error: EncodeError,
@@ -96,23 +91,20 @@ pub(crate) fn empty_row(key_type: fn(&mut Vec<u8>), expiry: Option<Hlc>, link: O
 }
 
 /// Encodes a value in the manner of a stored row, so that the parts of both can be mixed.
-pub(crate) fn encode_like<T: Serialize + DeserializeOwned>(
-    value: &T,
-    stored: &Annexed<'_>,
-) -> Result<Value, EncodeError> {
+pub(crate) fn encode_like(value: &dyn AnyRow, stored: &Annexed<'_>) -> Result<Value, EncodeError> {
     let details = stored.details().unwrap_or(Details::of_version(1));
     describe(value, &|out| out.extend_from_slice(stored.key_type), Some(details))
         .map(NewRow::into_value)
         .or_else(|_| encode_row(value, stored.key_type, details.version))
 }
 
-fn describe<'k, T: Serialize + DeserializeOwned>(
-    value: &T,
+fn describe<'k>(
+    value: &dyn AnyRow,
     key_type: DescribeKey<'k>,
     details: Option<Details<'_>>,
 ) -> Result<NewRow<'k>, EncodeError> {
     complete(
-        Draft::write(details, &|writer| value.serialize(writer))?,
+        Draft::write(details, &|writer| value.write(writer))?,
         value,
         key_type,
         details,
@@ -120,18 +112,17 @@ fn describe<'k, T: Serialize + DeserializeOwned>(
 }
 
 /// Reads the draft of `value` back, and gives it its details.
-pub(super) fn complete<'k, T: Serialize + DeserializeOwned>(
+pub(super) fn complete<'k>(
     mut draft: Draft,
-    value: &T,
+    value: &dyn AnyRow,
     key_type: DescribeKey<'k>,
     details: Option<Details<'_>>,
 ) -> Result<NewRow<'k>, EncodeError> {
-    let write = |value: &T| Draft::write(details, &|writer| value.serialize(writer));
-    let unreadable = |fault: Fault| EncodeError::Unreadable(Box::new(fault.into_decode_error::<T>()));
+    let unreadable = |fault: Fault| EncodeError::Unreadable(Box::new(fault.into_decode_error(value.type_name())));
 
     // Merge operators work on the bytes of a bare value.
     if draft.writer.is_bare {
-        return encode_value(value).map(NewRow::from);
+        return encode_value_within(value, VALUE_BYTES_MAX).map(NewRow::from);
     }
     // The length of a description may depend on the order of a map, until that is sorted.
     let described = if draft.writer.description.unsorted.is_none() {
@@ -141,11 +132,19 @@ pub(super) fn complete<'k, T: Serialize + DeserializeOwned>(
     };
     check_size(draft.writer.written.len() + described)?;
     let mut reader = draft.reader(details);
-    reader.whole::<T>().map(drop).map_err(unreadable)?;
+    let read_back = value.read_named(&mut reader, &mut |_| {});
+    read_back.and_then(|()| reader.check_end()).map_err(unreadable)?;
     let Survey { widths, is_opaque, .. } = reader.into_survey();
     let skipped = &encode_names(&mut draft.writer.description.skipped);
     if let Some(entries) = draft.writer.description.unsorted.filter(|_| details.is_some()) {
-        let again = || write(&draft.reader(details).whole().map_err(unreadable)?);
+        let again = || {
+            let mut written = None;
+            let read = value.read_named(&mut draft.reader(details), &mut |copy| {
+                written = Some(Draft::write(details, &|writer| copy.write(writer)));
+            });
+            read.map_err(unreadable)?;
+            filled(written)
+        };
         draft = in_one_order(&draft, details, entries, &again)?;
     }
     if let Some(details) = details {
@@ -181,16 +180,16 @@ fn in_one_order(
 }
 
 /// The plain encoding with the outline of the type as its label, so that no edited type reads it.
-fn by_position<T: Serialize + DeserializeOwned>(value: &T) -> Result<Value, EncodeError> {
-    let plain = encode_value(value)?;
-    let labelled = is_exact().then(|| label::with_label(&plain, label_of::<T>()));
+fn by_position(value: &dyn AnyRow) -> Result<Value, EncodeError> {
+    let plain = encode_value_within(value, VALUE_BYTES_MAX)?;
+    let labelled = is_exact().then(|| label::with_label(&plain, label_of(value.outline())));
     Ok(labelled
         .filter(|labelled| labelled.as_bytes().len() <= VALUE_BYTES_MAX)
         .unwrap_or(plain))
 }
 
-fn label_of<T: DeserializeOwned>() -> [u8; 4] {
-    (sample::<T>().1.hash as u32).to_le_bytes()
+fn label_of(outline: u64) -> [u8; 4] {
+    (outline as u32).to_le_bytes()
 }
 
 /// Decodes a row that has this version and no field that the type lacks, as nearly all do.
@@ -202,14 +201,29 @@ pub(crate) fn decode_exactly<T: DeserializeOwned>(row: Annexed<'_>, version: u32
 
 /// Decodes what [`encode_row`] has encoded, or a plain value.
 pub(crate) fn decode_row<T: DeserializeOwned>(value: &Value, unknown: Unknown) -> Result<(T, Survey), DecodeError> {
+    let mut target = None;
+    let survey = read_row(value, unknown, &mut target, outline_of::<T>)?;
+    Ok((filled(target), survey))
+}
+
+/// The same without the type, of which `outline` gives the outline.
+pub(super) fn read_row<'a>(
+    value: &'a Value,
+    unknown: Unknown,
+    target: &mut dyn Target<'a>,
+    outline: fn() -> u64,
+) -> Result<Survey, DecodeError> {
     match Annexed::of(value.as_bytes()) {
-        Some(annexed) => NamedReader::new(annexed, annexed.details(), unknown).read(),
-        None if label::split(value).is_some_and(|(_, label)| is_exact() && label != label_of::<T>()) => {
+        Some(annexed) => NamedReader::new(annexed, annexed.details(), unknown).read(target),
+        None if label::split(value).is_some_and(|(_, label)| is_exact() && label != label_of(outline())) => {
             Err(DecodeError::OtherType {
-                expected: crate::names::type_name::<T>(),
+                expected: crate::names::public_name(target.type_name()),
             })
         }
-        None => Ok((decode_plain(value)?, Survey::default())),
+        None => {
+            read_plain(value, target.type_name(), &mut |reader| target.read_plain(reader))?;
+            Ok(Survey::default())
+        }
     }
 }
 

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use serde::Serialize;
 use serde::de::value::{Error, StrDeserializer};
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, Error as _, MapAccess, SeqAccess, VariantAccess,
@@ -14,6 +15,8 @@ use serde::de::{
 };
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::erased::AnyRow;
 
 type Names = &'static [&'static str];
 
@@ -43,28 +46,44 @@ pub(crate) struct Outline {
 }
 
 /// Values of `T`, always the same ones, and its outline.
-pub(crate) fn sample<T: DeserializeOwned>() -> (Vec<T>, Outline) {
-    let (mut sampler, mut samples) = (Sampler::default(), Vec::new());
+pub(crate) fn sample<T: Serialize + DeserializeOwned + 'static>() -> (Vec<Box<dyn AnyRow>>, Outline) {
+    let mut samples: Vec<Box<dyn AnyRow>> = Vec::new();
+    let outline = explore(&mut |sampler| {
+        samples.push(Box::new(T::deserialize(sampler)?));
+        Ok(())
+    });
+    (samples, outline)
+}
+
+/// The [hash](Outline::hash) of the outline of `T`.
+pub(crate) fn outline_of<T: DeserializeOwned>() -> u64 {
+    explore(&mut |sampler| T::deserialize(sampler).map(drop)).hash
+}
+
+/// Has a type `read` values until it has shown all its variants.
+fn explore(read: &mut dyn FnMut(&mut Sampler) -> Result<(), Error>) -> Outline {
+    let mut sampler = Sampler::default();
+    let mut has_sample = false;
     for _ in 0..READINGS_MAX {
         (sampler.depth, sampler.parts) = (0, 0);
-        match T::deserialize(&mut sampler) {
-            Ok(sample) => samples.push(sample),
+        match read(&mut sampler) {
+            Ok(()) => has_sample = true,
             Err(_) => sampler.failures += 1,
         }
         let is_complete = sampler
             .enums
             .iter()
             .all(|((_, variants), visits)| *visits >= variants.len());
-        if is_complete && !samples.is_empty() {
+        if is_complete && has_sample {
             break;
         }
         sampler.outline.is_opaque |= sampler.parts >= FULL_UPTO.1;
     }
-    // One more, with no option set.
+    // One more, with no option set. A type that refuses it is not opaque for that.
     (sampler.depth, sampler.parts) = (0, FULL_UPTO.1);
-    samples.extend(T::deserialize(&mut sampler));
+    drop(read(&mut sampler));
     sampler.outline.is_opaque |= sampler.failures > 0;
-    (samples, sampler.outline)
+    sampler.outline
 }
 
 /// How many different values [`plausible`] offers.

@@ -60,7 +60,7 @@ impl Written {
 
 /// Writes one value.
 #[derive(Default)]
-pub(super) struct ValueWriter {
+pub(crate) struct ValueWriter {
     pub(super) written: Written,
     pub(super) shape: Shape,
     /// Whether no shape stands behind the value, see [`BARE`].

@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Registry;
-use crate::codec::{self, Annexed, call};
+use crate::codec::{self, Annexed, AnyRow, Outline, call};
 use crate::key::Value;
 use crate::limits::RECORD_BYTES_MAX;
 use crate::record::{Kind, Submitted, Wrapped};
@@ -34,6 +34,21 @@ pub(in crate::thunk) struct Sampled {
     names: Option<Vec<String>>,
 }
 
+impl Sampled {
+    fn once(known: &OnceLock<Self>, sample: fn() -> (Vec<Box<dyn AnyRow>>, Outline)) -> &Self {
+        let sampled = || {
+            let (values, outline) = sample();
+            let sample = values.first().and_then(|value| call::by_name(&**value));
+            Self {
+                signature: (!outline.is_opaque).then_some(outline.hash),
+                names: sample.as_ref().and_then(call::names_in),
+                sample,
+            }
+        };
+        known.get_or_init(|| catch(sampled).unwrap_or_default())
+    }
+}
+
 struct ArgumentsOf<T>(OnceLock<Sampled>, PhantomData<fn() -> T>);
 
 pub(super) fn of<T: Thunk>() -> Box<dyn Arguments> {
@@ -42,16 +57,7 @@ pub(super) fn of<T: Thunk>() -> Box<dyn Arguments> {
 
 impl<T: Thunk> Arguments for ArgumentsOf<T> {
     fn sampled(&self) -> &Sampled {
-        let sample = || {
-            let (values, outline) = codec::sample::<T>();
-            let sample = values.first().and_then(call::by_name);
-            Sampled {
-                signature: (!outline.is_opaque).then_some(outline.hash),
-                names: sample.as_ref().and_then(call::names_in),
-                sample,
-            }
-        };
-        self.0.get_or_init(|| catch(sample).unwrap_or_default())
+        Sampled::once(&self.0, codec::sample::<T>)
     }
 
     fn hash(&self, arguments: &Value) -> Option<u64> {

@@ -1,12 +1,16 @@
 //! A registered thunk, behind an interface that does not name its type.
 
 use std::any::TypeId;
+use std::fmt::Display;
 use std::marker::PhantomData;
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
 use super::arguments::Arguments;
-use crate::codec::{self, DecodeError, EncodeError};
+use crate::codec::{self, AnyRow, AnyValue, DecodeError, EncodeError};
 use crate::key::Value;
-use crate::limits::{OUTPUT_BYTES_MAX, RECORD_BYTES_MAX};
+use crate::limits::{OUTPUT_BYTES_MAX, RECORD_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::thunk::schema::probe::{Probed, probed};
 use crate::thunk::{Evaluation, Partitions, Thunk};
 use crate::transaction::{Abort, Footprint};
@@ -100,40 +104,64 @@ impl<T: Thunk> Code for CodeOf<T> {
     }
 
     fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<Value, Abort> {
-        let thunk =
-            codec::decode_strictly::<T>(arguments).map_err(|error| Abort::Malformed(format!("arguments: {error}")))?;
-        let typed = thunk.evaluate(evaluation)?;
-        if evaluation.is_query()
-            && let Some(named) = codec::call::by_name(&typed)
-        {
-            return Ok(named);
-        }
-        // Its caller may run another build.
-        let is_named = evaluation.is_marked && codec::is_exact() && self.0.is_some();
-        let output = codec::call::Output::of(&typed, OUTPUT_BYTES_MAX, is_named).map_err(|error| match error {
-            EncodeError::Oversized { bytes, limit } => Abort::TooLarge {
-                what: "the output".into(),
-                bytes: bytes as u64,
-                limit: limit as u64,
-            },
-            error => Abort::Malformed(format!("output: {error}")),
-        })?;
-        evaluation.charge(output.plain.as_bytes().len())?;
-        Ok(output.finish(&typed))
+        let thunk = codec::decode_strictly::<T>(arguments).map_err(malformed_arguments)?;
+        encode_output(&thunk.evaluate(evaluation)?, evaluation, self.0.is_some())
     }
 
     fn arguments_from(&self, from: &mut dyn erased_serde::Deserializer<'_>) -> Result<Value, String> {
-        let thunk: T = erased_serde::deserialize(from).map_err(|error| error.to_string())?;
-        codec::encode_value(&thunk).map_err(|error| error.to_string())
+        encoded_from::<T>(from)
     }
 
     fn output_into(&self, output: &Value, into: &mut dyn erased_serde::Serializer) -> Result<(), String> {
-        let output: T::Output = codec::call::decode_output(output).map_err(|error| error.to_string())?;
-        erased_serde::Serialize::erased_serialize(&output, into).map_err(|error| error.to_string())
+        decoded_into::<T::Output>(output, into)
     }
 
     fn output_from(&self, from: &mut dyn erased_serde::Deserializer<'_>) -> Result<Value, String> {
-        let output: T::Output = erased_serde::deserialize(from).map_err(|error| error.to_string())?;
-        codec::encode_value(&output).map_err(|error| error.to_string())
+        encoded_from::<T::Output>(from)
     }
+}
+
+fn malformed_arguments(error: DecodeError) -> Abort {
+    Abort::Malformed(format!("arguments: {error}"))
+}
+
+fn encode_output(typed: &dyn AnyRow, evaluation: &mut Evaluation<'_>, is_of_program: bool) -> Result<Value, Abort> {
+    if evaluation.is_query()
+        && let Some(named) = codec::call::by_name(typed)
+    {
+        return Ok(named);
+    }
+    // Its caller may run another build.
+    let is_named = evaluation.is_marked && codec::is_exact() && is_of_program;
+    let output = codec::call::Output::of(typed, OUTPUT_BYTES_MAX, is_named).map_err(|error| match error {
+        EncodeError::Oversized { bytes, limit } => Abort::TooLarge {
+            what: "the output".into(),
+            bytes: bytes as u64,
+            limit: limit as u64,
+        },
+        error => Abort::Malformed(format!("output: {error}")),
+    })?;
+    evaluation.charge(output.plain.as_bytes().len())?;
+    Ok(output.finish(typed))
+}
+
+fn encoded_from<T: Serialize + DeserializeOwned>(
+    from: &mut dyn erased_serde::Deserializer<'_>,
+) -> Result<Value, String> {
+    fn encoded(value: &dyn AnyValue) -> Result<Value, String> {
+        codec::encode_value_within(value, VALUE_BYTES_MAX).map_err(in_words)
+    }
+    encoded(&erased_serde::deserialize::<T>(from).map_err(in_words)?)
+}
+
+fn decoded_into<T: Serialize + DeserializeOwned>(
+    output: &Value,
+    into: &mut dyn erased_serde::Serializer,
+) -> Result<(), String> {
+    let output: T = codec::call::decode_output(output).map_err(in_words)?;
+    erased_serde::Serialize::erased_serialize(&output, into).map_err(in_words)
+}
+
+fn in_words(error: impl Display) -> String {
+    error.to_string()
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{CodeOf, Function, RESERVED_PREFIX, Registry, RegistryError, arguments, check_name};
+use super::{Code, CodeOf, Function, RESERVED_PREFIX, Registry, RegistryError, arguments, check_name};
 use crate::limits::QUERY_COST_MAX;
 use crate::thunk::Evaluation;
 use crate::thunk::meter::Meter;
@@ -18,14 +18,18 @@ impl Registry {
     ///
     /// The name is taken or not allowed. Then nothing has changed.
     pub fn query<Q: QueryFn>(&mut self) -> Result<&mut Self, RegistryError> {
-        let id = query_id(Q::NAME);
-        check_name(Q::NAME)?;
-        if Q::NAME.starts_with(RESERVED_PREFIX) {
-            return Err(RegistryError::Reserved { name: Q::NAME.into() });
+        let code = CodeOf::<AsThunk<Q>>::new(Some(arguments::of::<AsThunk<Q>>()));
+        self.add_query(Q::NAME, Arc::new(code))
+    }
+
+    fn add_query(&mut self, name: &'static str, code: Arc<dyn Code>) -> Result<&mut Self, RegistryError> {
+        let id = query_id(name);
+        check_name(name)?;
+        if name.starts_with(RESERVED_PREFIX) {
+            return Err(RegistryError::Reserved { name: name.into() });
         } else if self.any_code(&id).is_ok() {
-            return Err(RegistryError::QueryTwice(Q::NAME));
+            return Err(RegistryError::QueryTwice(name));
         }
-        let code = Arc::new(CodeOf::<AsThunk<Q>>::new(Some(arguments::of::<AsThunk<Q>>())));
         let function = Function::new(&id, true, code, self.clock);
         self.queries.insert(id, function);
         Ok(self)

@@ -1,8 +1,9 @@
 # What the gate and the long tier share. Sourced at the root of the repository.
 
 target=${CARGO_TARGET_DIR:-target}
-# Nothing is built twice here, so what incremental builds keep would only fill the disk.
-export CARGO_INCREMENTAL=0
+# Where `cargo test` has built incrementally, that build is reused. In a fresh clone nothing is built
+# twice, so what incremental builds keep would only cost time and disk space.
+compgen -G "$target/debug/incremental/*" >/dev/null || export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 unpublished=(--exclude=plimsoll-{compat,cost,features,load,model,nemesis,schemas} --exclude=tickets)
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT

@@ -44,6 +44,7 @@ pub use crate::replica::salvage::{LogDamage, salvage};
 pub use crate::store::disk::stray::{is_empty_directory, is_stray_file};
 pub use crate::table::deletion::DeleteLater;
 pub use crate::thunk::administer::Administer;
+pub use crate::thunk::draws::are_draws_unchanged;
 pub use crate::thunk::job::MAINTENANCE_PREFIX;
 pub use crate::thunk::protected::is_protected;
 pub use crate::thunk::restore::{Erase, FENCED};

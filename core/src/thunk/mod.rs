@@ -23,6 +23,7 @@ pub mod arrow;
 pub(crate) mod build;
 mod builtin;
 mod cost;
+pub(crate) mod draws;
 mod evaluation;
 pub(crate) mod expiry;
 mod footprint;
@@ -77,8 +78,8 @@ pub use level::Level;
 pub use operator::{Operator, OperatorError};
 pub use partitions::Partitions;
 pub use query::QueryFn;
-/// The traits with the methods of [`Evaluation::rng`]. Their version is fixed, and so are their
-/// results.
+/// The traits with the methods of [`Evaluation::rng`]. Their results never change: a database does
+/// not open with a version of `rand` that gives other ones.
 #[doc(no_inline)]
 pub use rand::{
     Rng, RngExt,

@@ -160,7 +160,7 @@ impl RemoteBuilder {
         if self.nodes.is_empty() {
             return Err(OpenError::NoNode);
         }
-        let code = Code::new(self.thunks.into_registry()?);
+        let code = Code::new(self.thunks.into_client_registry()?);
         let [first, second] = anywhere();
         let endpoint = match Endpoint::open(first, &self.credentials, self.bounds.clone()) {
             // The machine has no IPv6.

@@ -176,12 +176,13 @@ pub enum OpenError {
         /// The least one for so many replicas.
         least: usize,
     },
-    /// The build for which the node is to stand in has no such id.
+    /// The build for which the node is to stand in has no such id, or this program's `rand` cannot
+    /// stand in for the one with which records were logged.
     #[error("cannot stand in for {id:?}: {why}")]
     Build {
         /// What was given.
         id: String,
-        /// What an id is like.
+        /// What is wrong with it.
         why: &'static str,
     },
 }

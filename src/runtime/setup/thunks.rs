@@ -1,5 +1,10 @@
 //! The thunks that a builder collects until it opens.
 
+use std::sync::LazyLock;
+
+use plimsoll_core::internal::are_draws_unchanged;
+
+use super::failure::OpenError;
 use crate::action::Action;
 use crate::table::{Definition, Feed};
 use crate::thunk::{QueryFn, Registry, RegistryError, Thunk, ThunkList};
@@ -75,7 +80,22 @@ impl Thunks {
         self.evaluates_twice = false;
     }
 
-    pub(crate) fn into_registry(self) -> Result<Registry, RegistryError> {
+    /// The registry of a process that evaluates logged records.
+    pub(crate) fn into_registry(self) -> Result<Registry, OpenError> {
+        static ARE_DRAWS_UNCHANGED: LazyLock<bool> = LazyLock::new(are_draws_unchanged);
+        if !*ARE_DRAWS_UNCHANGED {
+            return Err(OpenError::Build {
+                id: "rand 0.10.3".to_owned(),
+                why: "this program's `rand` or `rand_xoshiro` draws other numbers, which would change logged \
+                      transactions, so nothing was opened; build it again after `cargo update rand@0.10 --precise \
+                      0.10.5` and `cargo update rand_xoshiro@0.8 --precise 0.8.2`",
+            });
+        }
+        Ok(self.into_client_registry()?)
+    }
+
+    /// The registry of a handle that only submits.
+    pub(crate) fn into_client_registry(self) -> Result<Registry, RegistryError> {
         let mut registry = self.registry?;
         if self.evaluates_twice {
             registry.evaluate_twice();

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use plimsoll::action::{ACTIONS, Action, ActionError, ActionId, Failed, Pending, Run, action};
 use plimsoll::prelude::*;
-use plimsoll::runtime::WorkerError;
+use plimsoll::runtime::{ReadError, Unavailable, WorkerError};
 use plimsoll::schedule::{FAILURES, JobId};
 use plimsoll_core::internal::Administer;
 use plimsoll_core::internal::actions::{Lease, Step, StepOf};
 
 use super::{HOUR, STRICT, all, also_with_groups, builder, until};
+use crate::loopback::{Cluster, PATIENCE};
 
 also_with_groups!(
     each_way_in_which_an_attempt_ends_gives_one_result,
@@ -285,4 +286,44 @@ async fn no_action_is_leased_during_an_import() {
     database.submit(&mark(None)).await.unwrap();
     lease(&database, id).await;
     database.shutdown().await;
+}
+
+#[action(timeout = "1h")]
+async fn linger(run: Run<'_, Arc<tokio::sync::Notify>>) -> Result<(), ActionError> {
+    run.state().notify_one();
+    std::future::pending().await
+}
+
+#[thunk]
+fn start_lingering(tx: &mut Evaluation<'_>) -> Result<ActionId, Abort> {
+    linger().enqueue(tx)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_worker_returns_when_its_handle_is_shut_down_whether_remote_or_not_and_idle_or_full() {
+    let cluster = Cluster::new("worker-shutdown", 3);
+    let open = |node| {
+        let builder = cluster.node(node, cluster.credentials(Some(node))).deadline(PATIENCE);
+        builder.thunk::<StartLingering>().action::<Linger>().open()
+    };
+    let nodes = futures_util::future::try_join_all((1..=3).map(open)).await.unwrap();
+    let remote = async || {
+        let builder = Plimsoll::remote(cluster.credentials(None)).node(1, cluster.address(1));
+        let builder = builder.thunk::<StartLingering>().action::<Linger>();
+        builder.deadline(PATIENCE).open().await.unwrap()
+    };
+    for (database, slots) in [(remote().await, 2), (remote().await, 1), (nodes[0].clone(), 1)] {
+        let begun = Arc::new(tokio::sync::Notify::new());
+        let worker = database.worker(Arc::clone(&begun)).action::<Linger>();
+        let worker = tokio::spawn(worker.at_once(slots).run());
+        database.submit(&start_lingering()).await.unwrap();
+        begun.notified().await;
+        database.clone().shutdown().await;
+        let ended = tokio::time::timeout(PATIENCE, worker).await;
+        assert_eq!(ended.expect("the worker returns").unwrap(), Ok(()));
+        let read = database.read(STRICT, Query::default()).await;
+        assert_eq!(read, Err(ReadError::Unavailable(Unavailable::Stopped)));
+        let submitted = database.submit(&start_lingering()).await;
+        assert_eq!(submitted, Err(SubmitError::Unavailable(Unavailable::Stopped)));
+    }
 }

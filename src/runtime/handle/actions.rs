@@ -102,8 +102,8 @@ impl<S: Send + Sync + 'static> ActionWorker<S> {
         self
     }
 
-    /// Works until the database is shut down. Dropping the future drops the running attempts, which
-    /// are then repeated like those of a process that has crashed.
+    /// Works until its handle is shut down. That drops the running attempts, as dropping the future
+    /// does, and they are then repeated like those of a process that has crashed.
     ///
     /// # Errors
     ///
@@ -125,7 +125,12 @@ impl<S: Send + Sync + 'static> ActionWorker<S> {
             slots: Arc::clone(&slots),
         };
         let loops = Vec::from_iter(self.actions.iter().map(|action| (action.serve)(context())));
-        match try_join_all(loops).await {
+        let ended = tokio::select! {
+            ended = try_join_all(loops) => ended,
+            // The loops make no call that would tell them while attempts hold all slots.
+            () = self.database.shared.until_shut_down() => return Ok(()),
+        };
+        match ended {
             Ok(_) | Err(WorkerError::Unavailable(Unavailable::Stopped)) => Ok(()),
             Err(error) => Err(error),
         }

@@ -16,7 +16,7 @@ use super::error::{ReadError, Unavailable};
 use super::subscribed::Subscribed;
 use super::together::StrictReads;
 use crate::client::failover::{Reach, Router};
-use crate::driver::{Budget, LocalReader};
+use crate::driver::{Budget, Gate, LocalReader};
 use crate::groups::{GroupId, Layout};
 use crate::id::NodeId;
 use crate::net::{Address, Endpoint};
@@ -122,6 +122,7 @@ pub(crate) struct Shared {
     /// The bits of the newest timestamp of a transaction that was answered.
     answered: AtomicU64,
     pub(crate) threads: Mutex<Vec<JoinHandle<()>>>,
+    is_shut_down: watch::Sender<bool>,
 }
 
 impl Shared {
@@ -182,6 +183,7 @@ impl Shared {
             ahead_ms: AtomicI64::new(0),
             answered: AtomicU64::new(0),
             threads: Mutex::new(Vec::new()),
+            is_shut_down: watch::Sender::new(false),
         })
     }
 
@@ -196,8 +198,32 @@ impl Shared {
     /// Adds a node that was not known.
     pub(crate) fn add_replica(&self, replica: Calls) {
         let mut replicas = self.replicas.write().unwrap_or_else(PoisonError::into_inner);
+        if *self.is_shut_down.borrow() {
+            return;
+        }
         self.router().add(replica.node);
         *replicas = replicas.iter().cloned().chain([replica]).collect();
+    }
+
+    /// Notes the shutdown. Replicas elsewhere count as stopped from now on, since callers would
+    /// otherwise take them for unreachable, and wait for them to come back.
+    pub(super) fn on_shutdown(&self) {
+        let mut replicas = self.replicas.write().unwrap_or_else(PoisonError::into_inner);
+        if self.own.is_empty() {
+            let without_receiver = |replica: &Calls| Calls::new(replica.node, Gate::new(usize::MAX)).0;
+            *replicas = replicas.iter().map(without_receiver).collect();
+        }
+        self.is_shut_down.send_replace(true);
+    }
+
+    /// Ends when any handle on this database has been shut down.
+    pub(super) async fn until_shut_down(&self) {
+        // The sender lives as long as `self`.
+        let _ = self
+            .is_shut_down
+            .subscribe()
+            .wait_for(|is_shut_down| *is_shut_down)
+            .await;
     }
 
     pub(crate) fn router(&self) -> MutexGuard<'_, Router> {

@@ -54,8 +54,9 @@ impl Plimsoll {
     /// flush it and stop. The next start has nothing to replay. Other handles get errors from then
     /// on.
     ///
-    /// Replicas elsewhere go on; this handle only closes its connections to them. Outside of a
-    /// tokio runtime the call does not wait for the replicas to finish: they stop as in a crash.
+    /// Replicas elsewhere go on; this handle only closes its connections to them, and its clones
+    /// get the same errors as if they had stopped. Outside of a tokio runtime the call does not
+    /// wait for the replicas to finish: they stop as in a crash.
     pub async fn shutdown(self) {
         self.shutting_down().await
     }
@@ -98,6 +99,7 @@ impl Plimsoll {
                 // The thread ends now. If it has panicked, it has reported that itself.
                 let _ = thread.join();
             }
+            self.shared.on_shutdown();
             if let Some(network) = &self.shared.network
                 && has_runtime
             {

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::future::try_join_all;
-use plimsoll::limits::LIVE_QUERIES_MAX;
+use plimsoll::limits::{LIVE_QUERIES_MAX, MEMORY_BYTES_MIN};
 use plimsoll::prelude::*;
 use plimsoll::runtime::{Live, QueryError};
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::queries::{Guest, check_in, guest, guests_in, open, registry, room_of};
@@ -92,6 +93,73 @@ async fn a_query_beyond_the_limit_is_refused_until_another_ends() {
     assert_eq!(next(&mut live).await, 4);
 }
 
+const LINES: Table<(u32, u32), u32> = Table::new("lines");
+
+#[query]
+fn page(db: &mut Evaluation<'_>, viewer: u32) -> Result<u32, Abort> {
+    (0..100)
+        .map(|line| Ok(LINES.get(db, (viewer, line))?.unwrap_or(0)))
+        .sum()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pages_whose_keys_exceed_their_share_of_memory_are_all_served_and_stay_current() {
+    let builder = super::builder().replicas(1).memory(MEMORY_BYTES_MIN);
+    let db = &builder.table(LINES).query::<Page>().open().await.unwrap();
+    let pages = futures_util::stream::iter(0..1_000).map(async |viewer| {
+        let mut live = db.live(&page(viewer)).await.unwrap();
+        assert_eq!(next(&mut live).await, 0);
+        live
+    });
+    let mut pages: Vec<_> = pages.buffered(10).collect().await;
+    for viewer in [0, 451, 999] {
+        db.submit(&LINES.putting((viewer, viewer % 100), &7).unwrap())
+            .await
+            .unwrap();
+        assert_eq!(next(&mut pages[viewer as usize]).await, 7);
+    }
+}
+
+/// How many runs of `costly` may return once it has a row.
+static TICKETS: Semaphore = Semaphore::const_new(0);
+
+#[query]
+fn costly(db: &mut Evaluation<'_>, viewer: u32) -> Result<Option<u32>, Abort> {
+    let found = LINES.get(db, (0, 0))?;
+    while found.is_some() && TICKETS.forget_permits(1) == 0 {
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    Ok(found.map(|_| viewer))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plain_query_passes_a_crowd_of_its_clients_live_ones_and_each_of_those_gets_its_turn() {
+    const CROWD: u32 = 400;
+    let builder = super::builder().replicas(1).evaluation_threads(2);
+    let db = builder.table(LINES).query::<Costly>().open().await.unwrap();
+    let ann = db.limited_to("ann".parse().unwrap());
+    let mut crowd = tokio::task::JoinSet::new();
+    for viewer in 0..CROWD {
+        let mut live = ann.live(&costly(viewer)).await.unwrap();
+        assert_eq!(next(&mut live).await, None);
+        crowd.spawn(async move { assert_eq!(live.next().await.unwrap().output, Some(viewer)) });
+    }
+    db.submit(&LINES.putting((0, 0), &1).unwrap()).await.unwrap();
+    TICKETS.add_permits(10);
+    for _ in 0..10 {
+        crowd.join_next().await.unwrap().unwrap();
+    }
+    let (plain, mut passed) = (costly(CROWD), 0);
+    let mut plain = std::pin::pin!(ann.query(&plain));
+    while timeout(Duration::from_millis(10), &mut plain).await.is_err() {
+        TICKETS.add_permits(1);
+        passed += 1;
+    }
+    TICKETS.add_permits(CROWD as usize);
+    assert!(passed < 300, "it has waited for {passed} runs");
+    crowd.join_all().await;
+}
+
 #[query(name = "release")]
 fn first_release(_: &mut Evaluation<'_>) -> Result<u8, Abort> {
     Ok(1)
@@ -137,4 +205,8 @@ async fn a_subscription_outlives_every_node_through_a_deploy_and_a_rollback() {
         }
         assert_eq!(next(&mut code).await, release);
     }
+    db.shutdown().await;
+    timeout(PATIENCE, live.into_stream().count())
+        .await
+        .expect("the stream ends with its remote handle");
 }

@@ -46,13 +46,28 @@ impl Ranges {
         }
         self.bytes += bytes_of(&start, &end);
         self.ends.insert(start, end);
-        while self.bytes > bytes_max && self.ends.len() > 1 {
+        self.shrink(bytes_max);
+    }
+
+    /// Joins neighbours until the ranges take at most `bytes_max`, or only one is left.
+    pub(super) fn shrink(&mut self, bytes_max: usize) {
+        while self.exceeds(bytes_max) {
             self.halve();
         }
     }
 
+    /// Whether [`shrink`](Self::shrink) would join any.
+    pub(super) fn exceeds(&self, bytes_max: usize) -> bool {
+        self.bytes > bytes_max && self.ends.len() > 1
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Closes the narrower half of the gaps, so that those between tables stay.
     fn halve(&mut self) {
+        self.owners.take();
         let all = Vec::from_iter(std::mem::take(&mut self.ends));
         let mut firsts = Vec::from_iter(1..all.len());
         firsts.sort_by_key(|next| (common_prefix(&all[next - 1].1, &all[*next].0).len(), next % 2));

@@ -16,7 +16,11 @@ use crate::thunk::query::Basis;
 use crate::time::{Hlc, Monotonic, Timestamp};
 
 /// What is remembered of the reads of one query. With more, it also runs for keys between them.
-pub(super) const READ_BYTES_MAX: usize = 16 << 10;
+const READ_BYTES_MAX: usize = 16 << 10;
+
+/// With its prefix in the index and the slack of both trees, a range takes about this multiple of
+/// its own bytes.
+const MEMORY_PER_BYTE: usize = 3;
 
 /// How often a query runs that asks for the time.
 const TICK: Duration = Duration::from_secs(1);
@@ -31,6 +35,10 @@ pub struct Subscriptions {
     /// The queries by the prefixes of their ranges, and how many of those have each length.
     by_prefix: BTreeSet<(Key, u64)>,
     lengths: BTreeMap<usize, usize>,
+    /// The bytes of the ranges of all queries.
+    read_bytes: usize,
+    /// How often [`READ_BYTES_MAX`] is halved, so that all queries fit into memory.
+    halvings: u32,
     /// How far the feed has come, and the snapshot to which it must return for new reads.
     position: Option<Place>,
     rewind: Option<Hlc>,
@@ -49,6 +57,8 @@ pub struct Subscriptions {
 struct Entry {
     at: Hlc,
     read: Ranges,
+    /// Whether ranges were joined after the run. The feed has not heard of the keys between them.
+    is_widened: bool,
     /// The result is outdated unless its snapshot has reached this.
     needs: Hlc,
     /// When it expires; `None` if the feed does not vouch for it.
@@ -79,21 +89,15 @@ impl Subscriptions {
             .iter()
             .map(|key| KeyRange::new(key.clone(), key.next()));
         keys.chain(basis.read.ranges.iter().cloned())
-            .for_each(|range| read.add(&range, READ_BYTES_MAX));
-        let new = Vec::from_iter(
-            read.iter()
-                .filter(|range| before.expires.is_none() || !before.read.covers(range)),
-        );
+            .for_each(|range| read.add(&range, self.read_bytes_max()));
+        let was_followed = before.expires.is_some() && !before.is_widened;
+        let new = Vec::from_iter(read.iter().filter(|range| !was_followed || !before.read.covers(range)));
         // The feed may have passed writes of these keys since the snapshot.
         if !new.is_empty() || before.expires.is_none() {
             self.rewind = Some(self.rewind.map_or(basis.at, |rewind| rewind.min(basis.at)));
         }
         if let Some(untold) = &mut self.untold {
             new.iter().for_each(|range| untold.add(range, INTEREST_BYTES_MAX));
-        }
-        for prefix in read.prefixes() {
-            *self.lengths.entry(prefix.as_bytes().len()).or_default() += 1;
-            self.by_prefix.insert((prefix, id));
         }
         // A node that is about to learn of a switch has still run its own build.
         let is_superseded = self.build.is_some_and(|active| basis.build != Some(active));
@@ -102,17 +106,47 @@ impl Subscriptions {
             Hlc::MAX => Monotonic::NEVER,
             until => now.plus(Duration::from_millis(until.unix_millis() - basis.at.unix_millis() + 1)),
         });
-        self.entries.insert(
+        self.insert(
             id,
             Entry {
                 at: basis.at,
                 read,
+                is_widened: false,
                 needs: before.needs,
                 expires,
                 build: basis.build,
             },
         );
         true
+    }
+
+    /// Joins neighbouring ranges of the queries that have the most, until all take at most `limit`
+    /// bytes or each has only one. That causes needless runs, and never a missed one.
+    pub fn fit(&mut self, limit: usize) {
+        // Queries regain their precision as they run again.
+        if self.bytes() < limit / 4 {
+            self.halvings = self.halvings.saturating_sub(1);
+        }
+        while self.bytes() > limit && self.read_bytes_max() > 0 {
+            self.halvings += 1;
+            let bytes_max = self.read_bytes_max();
+            let large = self.entries.iter().filter(|(_, entry)| entry.read.exceeds(bytes_max));
+            for id in Vec::from_iter(large.map(|(id, _)| *id)) {
+                let mut entry = self.take(id);
+                entry.read.shrink(bytes_max);
+                entry.is_widened = true;
+                self.insert(id, entry);
+            }
+        }
+    }
+
+    /// About how much memory the keys take that the queries have read.
+    pub fn bytes(&self) -> usize {
+        MEMORY_PER_BYTE * self.read_bytes
+    }
+
+    fn read_bytes_max(&self) -> usize {
+        READ_BYTES_MAX >> self.halvings
     }
 
     /// Ends a query.
@@ -123,8 +157,18 @@ impl Subscriptions {
         }
     }
 
+    fn insert(&mut self, id: u64, entry: Entry) {
+        for prefix in entry.read.prefixes() {
+            *self.lengths.entry(prefix.as_bytes().len()).or_default() += 1;
+            self.by_prefix.insert((prefix, id));
+        }
+        self.read_bytes += entry.read.bytes();
+        self.entries.insert(id, entry);
+    }
+
     fn take(&mut self, id: u64) -> Entry {
         let entry = self.entries.remove(&id).unwrap_or_default();
+        self.read_bytes -= entry.read.bytes();
         for prefix in entry.read.prefixes() {
             self.lengths
                 .entry(prefix.as_bytes().len())
@@ -236,5 +280,82 @@ impl Subscriptions {
         (self.position, self.rewind, self.untold) = (None, None, None);
         self.entries.values_mut().for_each(|entry| entry.expires = None);
         self.entries.keys().copied().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::interest::Interest;
+    use crate::executor::KeyChange;
+    use crate::transaction::Footprint;
+
+    const NOW: Monotonic = Monotonic(0);
+
+    fn key(page: u64, row: u64) -> Key {
+        Key::new(format!("rows/{page:03}/{row:03}"))
+    }
+
+    fn run(all: &mut Subscriptions, page: u64, at: u64, rows: impl Iterator<Item = u64>) {
+        let basis = Basis {
+            at: Hlc::from_bits(at),
+            read: rows.fold(Footprint::new(), |read, row| read.read(key(page, row))),
+            until: Hlc::MAX,
+            build: None,
+        };
+        assert!(all.on_run(page, &basis, NOW));
+    }
+
+    /// Answers the next poll as a replica whose only write is that of `key` at the time `at`.
+    fn outdated(all: &mut Subscriptions, replica: &mut Interest, key: Key, at: u64) -> Vec<u64> {
+        let (query, sieve) = replica.take(all.poll(NOW).unwrap()).unwrap();
+        let timestamp = Timestamp::last_at(Hlc::from_bits(at));
+        let mut found = Changes::none(Place::after(timestamp));
+        if query.after < found.upto {
+            let value = None;
+            found.changes.push(KeyChange { timestamp, key, value });
+        }
+        sieve.sift(&mut found);
+        Vec::from_iter(all.on_changes(found, None, NOW))
+    }
+
+    #[test]
+    fn queries_fit_any_limit_above_one_range_each_and_miss_no_write() {
+        for limit in [usize::MAX, 200_000, 20_000, 0] {
+            let (mut all, mut replica) = (Subscriptions::default(), Interest::default());
+            for page in 0..50 {
+                run(&mut all, page, 1, 0..100);
+                all.fit(limit);
+                assert!(all.bytes() <= limit.max(20_000));
+            }
+            for page in 0..50 {
+                assert_eq!(outdated(&mut all, &mut replica, key(page, 2 * page), 2 + page), [page]);
+            }
+            (0..50).for_each(|page| all.remove(page));
+            assert_eq!((all.bytes(), all.by_prefix.len()), (0, 0));
+        }
+    }
+
+    #[test]
+    fn the_feed_goes_back_for_a_key_in_a_gap_that_was_closed_after_the_run() {
+        let (mut all, mut replica) = (Subscriptions::default(), Interest::default());
+        run(&mut all, 0, 1, [1, 9].into_iter());
+        assert!(outdated(&mut all, &mut replica, key(0, 5), 3).is_empty());
+        all.fit(0);
+        run(&mut all, 0, 2, [5].into_iter());
+        assert_eq!(outdated(&mut all, &mut replica, key(0, 5), 3), [0]);
+    }
+
+    #[test]
+    fn a_query_regains_its_precision_when_there_is_room_again() {
+        let (mut all, mut replica) = (Subscriptions::default(), Interest::default());
+        run(&mut all, 0, 1, [1, 9].into_iter());
+        all.fit(0);
+        for at in 2..20 {
+            run(&mut all, 0, at, [1, 9].into_iter());
+            all.fit(usize::MAX);
+        }
+        assert!(outdated(&mut all, &mut replica, key(0, 5), 20).is_empty());
+        assert_eq!(outdated(&mut all, &mut replica, key(0, 9), 21), [0]);
     }
 }

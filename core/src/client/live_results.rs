@@ -1,26 +1,22 @@
 //! The memory of a client's live queries: their last results, and what identifies them.
 //!
 //! A result can be computed again, so the oldest ones are dropped when all take too much. Only its
-//! fingerprint stays, which tells whether a subscriber has seen it. Arguments and read keys cannot
-//! be dropped, so new queries are refused when those take too much.
+//! fingerprint stays, which tells whether a subscriber has seen it. Arguments cannot be dropped,
+//! so new queries are refused when those take too much.
 
 use std::collections::BTreeMap;
 
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-use super::live::READ_BYTES_MAX;
 use crate::codec::plain_value;
-use crate::key::{KeyRange, Value};
+use crate::key::Value;
 use crate::protocol::Refusal;
 use crate::thunk::query::Queried;
 use crate::time::Hlc;
-use crate::transaction::{Abort, Footprint};
+use crate::transaction::Abort;
 
 /// About what the tables of a handle take for a query without arguments and reads.
 const QUERY_BYTES: usize = 512;
-
-/// A range that was read has two ends, a prefix in an index, and their bookkeeping.
-const RANGE_BYTES: usize = 128;
 
 /// The results of live queries, by their numbers.
 #[derive(Debug, Default)]
@@ -36,7 +32,6 @@ pub struct LiveResults {
 #[derive(Debug)]
 struct Entry {
     arguments_bytes: usize,
-    read_bytes: usize,
     latest: Option<Latest>,
 }
 
@@ -66,7 +61,7 @@ impl LiveResults {
     ///
     /// # Errors
     ///
-    /// All queries would take more than `limit` bytes, not counting their results.
+    /// All queries would take more than `limit` bytes, not counting their results and reads.
     pub fn add(&mut self, id: u64, arguments: &Value, limit: usize) -> Result<(), Refusal> {
         let arguments_bytes = QUERY_BYTES + arguments.as_bytes().len();
         if self.queries_bytes + arguments_bytes > limit {
@@ -76,7 +71,6 @@ impl LiveResults {
         self.queries_bytes += arguments_bytes;
         let entry = Entry {
             arguments_bytes,
-            read_bytes: 0,
             latest: None,
         };
         assert!(self.queries.insert(id, entry).is_none(), "a query is added once");
@@ -86,7 +80,7 @@ impl LiveResults {
     /// Ends a query.
     pub fn remove(&mut self, id: u64) {
         let entry = self.queries.remove(&id).expect("the query was added");
-        self.queries_bytes -= entry.arguments_bytes + entry.read_bytes;
+        self.queries_bytes -= entry.arguments_bytes;
         self.drop_result(entry.latest);
     }
 
@@ -103,9 +97,6 @@ impl LiveResults {
             number: self.last_result,
         };
         let entry = self.queries.get_mut(&id).expect("the query was added");
-        self.queries_bytes -= entry.read_bytes;
-        entry.read_bytes = bytes_of(&basis.read);
-        self.queries_bytes += entry.read_bytes;
         let before = entry.latest.replace(latest);
         self.drop_result(before);
         let bytes = bytes.as_bytes().len();
@@ -134,17 +125,11 @@ impl LiveResults {
     }
 }
 
-/// About what [`Subscriptions`](super::live::Subscriptions) keeps of these reads.
-fn bytes_of(read: &Footprint) -> usize {
-    let keys = read.reads.iter().chain(read.ranges.iter().map(KeyRange::start));
-    let bytes: usize = keys.map(|key| RANGE_BYTES + 3 * key.as_bytes().len()).sum();
-    bytes.min(3 * READ_BYTES_MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::thunk::query::Basis;
+    use crate::transaction::Footprint;
 
     fn run(at: u64, output: &[u8]) -> Queried {
         let basis = Basis {

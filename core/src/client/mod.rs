@@ -8,6 +8,7 @@ pub mod failover;
 pub(crate) mod interest;
 pub(crate) mod live;
 pub(crate) mod live_results;
+pub(crate) mod live_window;
 pub(crate) mod paging;
 pub(crate) mod quorum_read;
 pub mod staged;

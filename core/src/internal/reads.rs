@@ -20,6 +20,7 @@ use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction};
 pub use crate::client::interest::{Interest, Poll, Sieve};
 pub use crate::client::live::{Due, Subscriptions};
 pub use crate::client::live_results::{Fingerprint, LiveResults, Update};
+pub use crate::client::live_window::Window;
 pub use crate::engine::state::confined::may_read;
 pub use crate::protocol::node::witness::{Present, Testimony};
 pub use crate::table::key_scan::KeyScan;

@@ -10,29 +10,42 @@ use futures_util::FutureExt;
 use futures_util::future::Shared;
 use futures_util::stream::{Stream, unfold};
 use plimsoll_core::internal::figures::add_subscribers;
-use plimsoll_core::internal::reads::{self, Due, Fingerprint, Update, query_call, query_id};
+use plimsoll_core::internal::reads::{self, Due, Fingerprint, Queried, Update, query_call, query_id};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::database::Plimsoll;
 use super::error::{QueryError, ReadError};
+use super::live_turns::Turns;
 use super::query::Answered;
 use super::shared::check_runtime;
 use super::subscribed::{Run, State, Topic};
 use super::{Compiled, feed};
+use crate::driver::Budget;
 use crate::key::Value;
 use crate::limits::LIVE_QUERIES_MAX;
 use crate::protocol::{ReadMode, Refusal};
 use crate::thunk::QueryFn;
 use crate::time::Timestamp;
+use crate::transaction::Transaction;
 
 /// The pause before a query runs again that could not run.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-/// Without their results, all live queries may take this part of the memory budget, or else so many
-/// bytes.
-const BUDGET_PARTS: usize = 32;
-const QUERIES_BYTES_MIN: usize = 16 << 20;
+/// The least share of the memory budget for the arguments of all live queries, and again for the
+/// keys that they have read.
+const SHARE_BYTES_MIN: usize = 16 << 20;
+
+/// The pool of a node elsewhere has two to eight threads, and the handle does not know how many.
+const REMOTE_THREADS: usize = 4;
+
+fn arguments_bytes_max(budget: Budget) -> usize {
+    SHARE_BYTES_MIN.max(budget.bytes() / 16)
+}
+
+fn reads_bytes_max(budget: Budget) -> usize {
+    SHARE_BYTES_MIN.max(budget.bytes() / 8)
+}
 
 /// A subscription to a query function. Dropping it ends the subscription.
 ///
@@ -59,11 +72,14 @@ impl Plimsoll {
     /// Subscribes to a query function. The first result is strict, and another follows whenever a
     /// write, an expiry or a deploy changes it. The subscription outlives the failure of any node.
     ///
+    /// When many live queries are due at once, they take turns. The handle's deadline counts from a
+    /// query's turn.
+    ///
     /// # Errors
     ///
-    /// The query cannot run, or the handle has [`LIVE_QUERIES_MAX`] others, or these fill their
-    /// part of the memory budget. That the function aborts is a result, which [`Live::next`]
-    /// returns.
+    /// The query cannot run, or the handle has [`LIVE_QUERIES_MAX`] others, or their arguments
+    /// fill their part of the memory budget. That the function aborts is a result, which
+    /// [`Live::next`] returns.
     pub async fn live<Q: QueryFn>(&self, query: &Q) -> Result<Live<Q::Output>, QueryError> {
         let Live { subscriber, .. } = self.live_encoded(Q::NAME, reads::arguments(query)?).await?;
         Ok(Live {
@@ -87,6 +103,36 @@ impl Plimsoll {
             subscriber.run_in(ReadMode::Strict).await?;
             Ok(Live { subscriber, decode: Ok })
         })
+    }
+
+    /// Runs a live query when it is its turn.
+    async fn run_live(&self, mode: ReadMode, call: &Transaction) -> Result<Queried, QueryError> {
+        let turns = self.shared.live.turns.get_or_init(|| {
+            let threads = match &self.shared.own[..] {
+                [] => REMOTE_THREADS,
+                own => own.iter().map(|replica| replica.pool.size()).sum(),
+            };
+            Turns::new(threads, self.deadline())
+        });
+        let client = self.client.as_ref().and_then(|caller| caller.client());
+        let lane = (client.map(|client| client.name.clone()), call.thunk.clone());
+        // The box keeps the tasks small while they wait.
+        turns.take(lane, || Box::pin(self.run_patiently(mode, call))).await
+    }
+
+    /// Runs a query, and outlasts a node that is busy or is shutting down.
+    async fn run_patiently(&self, mode: ReadMode, call: &Transaction) -> Result<Queried, QueryError> {
+        let began = Instant::now();
+        loop {
+            match self.run_query(mode, call, false).await {
+                Err(QueryError::NotRun(ReadError::Refused(Refusal::Overloaded { .. } | Refusal::Resigned { .. })))
+                    if began.elapsed() < self.deadline() =>
+                {
+                    sleep(RETRY_PAUSE).await
+                }
+                run => return run,
+            }
+        }
     }
 }
 
@@ -121,6 +167,7 @@ impl<O> fmt::Debug for Live<O> {
 impl Subscriber {
     fn join(database: &Plimsoll, topic: Topic) -> Result<Self, QueryError> {
         let State {
+            subscriptions,
             results,
             ids,
             last_id,
@@ -133,7 +180,9 @@ impl Subscriber {
             None if ids.len() >= LIVE_QUERIES_MAX => return Err(QueryError::TooManyLive),
             None => {
                 *last_id += 1;
-                let limit = QUERIES_BYTES_MIN.max(database.budget().bytes() / BUDGET_PARTS);
+                // Very long keys can exceed their share even at one range for each query.
+                let excess = subscriptions.bytes().saturating_sub(reads_bytes_max(database.budget()));
+                let limit = arguments_bytes_max(database.budget()).saturating_sub(excess);
                 results.add(*last_id, &topic.1, limit).map_err(ReadError::Refused)?;
                 ids.insert(topic.clone(), *last_id);
                 (topic, *last_id)
@@ -159,16 +208,8 @@ impl Subscriber {
             query_call(self.topic.0.clone(), self.topic.1.clone()),
         );
         let run = async move {
-            let (shared, began) = (&database.shared, Instant::now());
-            let run = loop {
-                match database.run_query(mode, &call, false).await {
-                    // One write may outdate thousands of queries, and a node may be shutting down.
-                    Err(QueryError::NotRun(ReadError::Refused(
-                        Refusal::Overloaded { .. } | Refusal::Resigned { .. },
-                    ))) if began.elapsed() < database.deadline() => sleep(RETRY_PAUSE).await,
-                    run => break run?,
-                }
-            };
+            let shared = &database.shared;
+            let run = database.run_live(mode, &call).await?;
             let State {
                 subscriptions,
                 results,
@@ -178,6 +219,7 @@ impl Subscriber {
             if let Some(slot) = queries.get(&id)
                 && subscriptions.on_run(id, &run.basis, shared.now())
             {
+                subscriptions.fit(reads_bytes_max(database.budget()));
                 results.store(id, run, database.budget().answers_bytes());
                 slot.changed.notify_waiters();
             }

@@ -13,6 +13,7 @@ mod internal;
 pub(super) mod key_types;
 mod limited;
 pub(crate) mod live;
+mod live_turns;
 pub(crate) mod obstacles;
 pub(crate) mod plan;
 pub(crate) mod query;

@@ -1,7 +1,7 @@
 //! What the live queries of a handle share with their feed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use futures_util::future::{BoxFuture, WeakShared};
 use plimsoll_core::internal::arguments::Ignored;
@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 use super::error::QueryError;
+use super::live_turns::Turns;
 use crate::key::Value;
 use crate::role::Client;
 use crate::transaction::ThunkId;
@@ -25,6 +26,7 @@ pub(super) struct Subscribed {
     state: Mutex<State>,
     /// Tells the feed of new keys.
     pub(super) news: Notify,
+    pub(super) turns: OnceLock<Turns>,
 }
 
 #[derive(Default)]

@@ -77,6 +77,10 @@ impl SharedPool {
         self.seat()
     }
 
+    pub(crate) fn size(&self) -> usize {
+        self.state().size
+    }
+
     fn seat(self: &Arc<Self>) -> Seat {
         let mut state = self.state();
         state.threads += 1;

@@ -13,7 +13,7 @@ pub enum Address {
     /// An IP address and a port.
     Socket(SocketAddr),
     /// A host and a port, as in `db1.example.org:7400`. The host is looked up at each attempt,
-    /// because its address may change.
+    /// because its address may change. While lookups fail, its last address is tried.
     Host(String),
 }
 
@@ -55,29 +55,8 @@ impl fmt::Display for Address {
     }
 }
 
-impl Address {
-    /// Returns an address to try, which a socket at `local` can send to. A name with several
-    /// addresses gives one after the other.
-    ///
-    /// Returns an error if the name is not known, or has no address of the socket's kind.
-    pub(crate) async fn resolve(&self, local: SocketAddr, attempt: usize) -> io::Result<SocketAddr> {
-        let found: Vec<SocketAddr> = match self {
-            Self::Socket(address) => vec![*address],
-            Self::Host(host) => tokio::net::lookup_host(host).await?.collect(),
-        };
-        let usable: Vec<SocketAddr> = found.into_iter().filter_map(|found| reachable(local, found)).collect();
-        match usable.len() {
-            0 => Err(io::Error::new(
-                io::ErrorKind::AddrNotAvailable,
-                format!("{self} resolves to no address that a socket bound to {local} can reach"),
-            )),
-            count => Ok(usable[attempt % count]),
-        }
-    }
-}
-
 /// The address in the form that a socket at `local` can send to; `None` if it cannot.
-fn reachable(local: SocketAddr, to: SocketAddr) -> Option<SocketAddr> {
+pub(super) fn reachable(local: SocketAddr, to: SocketAddr) -> Option<SocketAddr> {
     match (local, to) {
         (SocketAddr::V4(_), SocketAddr::V6(_)) => None,
         (SocketAddr::V6(_), SocketAddr::V4(to)) => {

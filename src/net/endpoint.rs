@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::address::{nothing_listens, plain};
+use super::address::{Address, nothing_listens, plain};
 use super::bounds::{Bounds, InvalidBounds};
 use super::close::Close;
 use super::congestion::{Patient, WINDOW_BYTES_MIN};
@@ -28,6 +28,7 @@ use super::name::{Caller, Name};
 use super::places::Places;
 use super::presence::Presence;
 use super::refused::{Cause, Refusals, Refused};
+use super::resolver::{Resolved, Resolver};
 use super::restart::endpoint_config;
 use super::service::{self, Service};
 use super::tended::{Tended, caller_of};
@@ -168,6 +169,7 @@ pub(super) struct Shared {
     calling: Arc<TransportConfig>,
     handshakes: AtomicUsize,
     places: Arc<Places>,
+    resolver: Resolver,
     /// The signs of life of other nodes, for the tasks that send to them.
     presences: Mutex<BTreeMap<NodeId, Arc<Presence>>>,
     is_serving: AtomicBool,
@@ -208,6 +210,7 @@ impl Endpoint {
             caller: credentials.caller(),
             calling: Arc::new(transport_of_caller(&bounds, &credentials.caller())),
             places: Places::new(&bounds),
+            resolver: Resolver::default(),
             bounds,
             refusals,
             runtime,
@@ -252,6 +255,11 @@ impl Endpoint {
     /// The system does not report the address.
     pub fn local_address(&self) -> io::Result<SocketAddr> {
         self.shared.local_address()
+    }
+
+    /// Returns the address at which this attempt looks for a node.
+    pub(crate) async fn resolve(&self, node: NodeId, target: &Address, attempt: usize) -> io::Result<Resolved> {
+        self.shared.resolve(node, target, attempt).await
     }
 
     /// The cluster to which the endpoint belongs.
@@ -331,6 +339,12 @@ impl Drop for Endpoint {
 impl Shared {
     pub(super) fn local_address(&self) -> io::Result<SocketAddr> {
         self.quinn.local_addr()
+    }
+
+    pub(super) async fn resolve(&self, node: NodeId, target: &Address, attempt: usize) -> io::Result<Resolved> {
+        let local = self.local_address()?;
+        let calls_from = self.places.source_of(node);
+        self.resolver.resolve(target, local, calls_from, attempt).await
     }
 
     fn close(&self) {

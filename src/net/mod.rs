@@ -41,6 +41,7 @@ mod places;
 mod presence;
 mod refused;
 mod requests;
+mod resolver;
 mod restart;
 mod serial;
 mod service;

@@ -11,6 +11,7 @@
 //! [`Bounds::requests_per_client_max`].
 
 use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -112,6 +113,11 @@ impl Places {
     pub(super) fn count(&self) -> (usize, usize) {
         let taken = self.taken();
         (taken.guests.len(), taken.nodes.values().map(VecDeque::len).sum())
+    }
+
+    /// Where a node's newest connection comes from. A node listens on the socket that it calls from.
+    pub(super) fn source_of(&self, node: NodeId) -> Option<SocketAddr> {
+        self.taken().nodes.get(&node)?.back().map(Connection::remote_address)
     }
 
     /// Gives a connection a place. If there is none left, another connection may be closed for it.

@@ -216,11 +216,11 @@ impl Lane {
             why: why.to_string(),
             is_gone: false,
         };
-        let local = shared.local_address().map_err(|error| unreachable(&error))?;
-        let resolving = timeout(shared.bounds.handshake_time_max, target.resolve(local, attempt)).await;
+        let resolving = shared.resolve(self.peer, target, attempt);
+        let resolving = timeout(shared.bounds.handshake_time_max, resolving).await;
         let resolved = resolving.map_err(|_| unreachable(&"resolving its name timed out"))?;
         let resolved = resolved.map_err(|error| unreachable(&error))?;
-        let connecting = shared.connect_unless_nothing_listens(self.peer, resolved);
+        let connecting = shared.connect_unless_nothing_listens(self.peer, resolved.address);
         connecting.await.map_err(|error| match error {
             ConnectError::Closed => Failed::Closed,
             other => Failed::Unreachable {

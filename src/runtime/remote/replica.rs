@@ -347,9 +347,13 @@ impl Remote {
     async fn connect_at(&self, address: &Address, current: &mut Connecting) -> Result<ClientConnection, Refusal> {
         let (node, attempts) = (self.node, current.attempts);
         let attempt = async {
-            let local = self.endpoint.local_address()?;
-            let address = address.resolve(local, attempts).await?;
-            std::io::Result::Ok(ClientConnection::open(&self.endpoint, node, address).await)
+            let resolved = self.endpoint.resolve(node, address, attempts).await?;
+            let opened = ClientConnection::open(&self.endpoint, node, resolved.address).await;
+            match (opened, resolved.doubt) {
+                // A refusal at an address that may be stale is not final.
+                (Err(error), Some(doubt)) => Err(std::io::Error::other(format!("{doubt}; {error}"))),
+                (opened, _) => Ok(opened),
+            }
         };
         let reason = match timeout(CONNECT_PATIENCE, attempt).await {
             Ok(Ok(opened)) => return opened.map_err(|error| current.refusal(node, &error)),

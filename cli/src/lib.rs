@@ -25,6 +25,7 @@ mod bench;
 mod command;
 mod serve;
 mod signals;
+mod stderr;
 
 use std::process::ExitCode;
 
@@ -125,7 +126,7 @@ pub fn registry() -> Registry {
 /// A panic whose message has control characters is printed with these escaped, and does not reach
 /// an earlier panic hook.
 pub fn main_with(registry: Registry) -> ExitCode {
-    serve::log::escape_panics();
+    serve::log::report_panics();
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,
         Err(error) => {
@@ -177,7 +178,9 @@ pub fn main_with(registry: Registry) -> ExitCode {
         Command::Completions(completions) => command::completions::run(completions, Arguments::command(), &registry),
         Command::Man(man) => tell(command::man::run(man, Arguments::command())),
     };
-    ExitCode::from(command::conclude(result))
+    let status = command::conclude(result);
+    stderr::drain();
+    ExitCode::from(status)
 }
 
 #[cfg(test)]

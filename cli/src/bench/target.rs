@@ -15,7 +15,7 @@ use plimsoll::transaction::{Settlement, ThunkId};
 use tempfile::TempDir;
 
 use crate::ask::access::{Place, credentials};
-use crate::command::Failure;
+use crate::command::{Failure, say};
 
 /// What a transaction has survived when it is answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -182,7 +182,7 @@ impl Target {
         if let Some(scratch) = self.scratch {
             let path = scratch.path().to_owned();
             if let Err(error) = scratch.close() {
-                eprintln!("warning: {} cannot be removed: {error}", path.display());
+                say(format_args!("warning: {} cannot be removed: {error}", path.display()));
             }
         }
     }

@@ -15,7 +15,7 @@ use plimsoll::time::Hlc;
 use plimsoll_backup::{Archive, Backup, BackupError, Restored};
 use serde_json::json;
 
-use super::{Answer, FAILED, Failure};
+use super::{Answer, FAILED, Failure, say};
 use crate::ask::access::{Access, socket};
 use crate::ask::source::Source;
 use crate::ask::{Ask, on_runtime};
@@ -163,7 +163,8 @@ fn signalled() -> Result<impl Future<Output = ()>, Failure> {
         signals.next().await;
         tokio::spawn(async move {
             signals.next().await;
-            eprintln!("interrupted before the backup was complete");
+            say("interrupted before the backup was complete");
+            crate::stderr::drain();
             std::process::exit(FAILED.into());
         });
     })

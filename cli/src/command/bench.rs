@@ -8,7 +8,7 @@ use plimsoll::limits::GROUPS_MAX;
 use plimsoll::protocol::ReadMode;
 use plimsoll_workload::{Distribution, WorkloadConfig, WorkloadKind};
 
-use super::{Failure, print};
+use super::{Failure, print, say};
 use crate::ask::access::Place;
 use crate::bench::report::Report;
 use crate::bench::target::{Durability, EmbeddedSettings, RemoteSettings, Where};
@@ -241,7 +241,7 @@ pub(crate) fn run(arguments: &BenchArguments, as_json: bool) -> Result<(), Failu
         Verdict::Holds(_) | Verdict::None if report.wrong_answers == 0 => Ok(()),
         // The report says which check failed.
         _ => {
-            eprintln!("error: {}", report.what_is_wrong());
+            say(format_args!("error: {}", report.what_is_wrong()));
             Err(Failure::Told)
         }
     }

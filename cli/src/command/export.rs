@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::read::Span;
-use super::{Failure, print};
+use super::{Failure, print, say};
 use crate::ask::shown::{Form, json_line};
 use crate::ask::source::Source;
 
@@ -76,7 +76,7 @@ pub(crate) fn run(arguments: &ExportArguments, thunks: &Registry) -> Result<(), 
             }
         }
         print(&lines)?;
-        eprintln!("{rows} rows, as they were at {}", snapshot.at());
+        say(format_args!("{rows} rows, as they were at {}", snapshot.at()));
         Ok(())
     })
 }

@@ -94,7 +94,9 @@ pub(crate) fn run(arguments: &InitArguments, registry: &Registry) -> Result<Answ
     };
     if let Some(count) = copies.filter(|count| count.is_multiple_of(2)) {
         let fewer = count - 1;
-        eprintln!("warning: {count} members survive no more failures than {fewer}; an odd number is best");
+        say(format_args!(
+            "warning: {count} members survive no more failures than {fewer}; an odd number is best"
+        ));
     }
     let shown: Vec<String> = folders.iter().map(|(_, folder)| folder.display().to_string()).collect();
     Ok(Answer::new(shown.join("\n") + "\n", json!({ "folders": shown })))

@@ -39,6 +39,7 @@ use std::io::{self, Write};
 use plimsoll::text::escaped;
 
 use crate::ask::shown::json_line;
+use crate::stderr;
 
 /// Done, and everything that was checked holds.
 pub(crate) const DONE: u8 = 0;
@@ -88,7 +89,7 @@ pub(crate) fn conclude(result: Result<(), Failure>) -> u8 {
 
 /// Prints a message to standard error. It may quote files, keys and refusals, so it is escaped.
 pub(crate) fn say(message: impl Display) {
-    eprintln!("{}", escaped(&message.to_string()));
+    stderr::write(escaped(&format!("{message}\n")).as_bytes());
 }
 
 /// Writes to standard output. That may fail, for example on a full disk or a closed pipe.

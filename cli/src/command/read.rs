@@ -15,7 +15,7 @@ use plimsoll_http::typed::Typed;
 use serde_json::json;
 
 use super::times::RowLines;
-use super::{Answer, Failure};
+use super::{Answer, Failure, say};
 use crate::ask::shown::{Form, Found};
 use crate::ask::source::Source;
 
@@ -254,7 +254,9 @@ impl ScanArguments {
         }
         if is_more {
             let bound = if self.reverse { "--to" } else { "--from" };
-            eprintln!("only the first {limit} entries are shown; see --limit and {bound}");
+            say(format_args!(
+                "only the first {limit} entries are shown; see --limit and {bound}"
+            ));
         }
         Ok(Answer::new(
             text,

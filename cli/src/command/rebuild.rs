@@ -9,7 +9,7 @@ use plimsoll::runtime::{OpenError, Rebuilt};
 use plimsoll::thunk::Registry;
 use serde_json::json;
 
-use super::{Answer, Failure};
+use super::{Answer, Failure, say};
 use crate::ask::access::node_number;
 
 const ABOUT: &str = "\
@@ -91,31 +91,33 @@ pub(crate) fn run(arguments: &RebuildArguments, thunks: Registry) -> Result<Answ
 pub(crate) fn warn_of_missing(rebuilt: &Rebuilt) {
     warn_of_replay(rebuilt);
     for group in &rebuilt.groups_without_majority {
-        eprintln!(
+        say(format_args!(
             "warning: no majority of group {group} was given; unless it was idle, its last transactions may be \
              missing, even where other groups have their part of them"
-        );
+        ));
     }
     if 2 * rebuilt.missing.len() >= rebuilt.members.len() && !rebuilt.missing.is_empty() {
-        eprintln!(
+        say(format_args!(
             "warning: the directories of {:?} were not given; unless the database was idle when it stopped, its last \
              transactions may be missing",
             rebuilt.missing
-        );
+        ));
     }
 }
 
 /// Says what the replay of the logs has left out or torn.
 pub(crate) fn warn_of_replay(rebuilt: &Rebuilt) {
     if let Some(why) = &rebuilt.cut_short {
-        eprintln!(
+        say(format_args!(
             "warning: {why}, so {} later transactions are left out, even if they were acknowledged; they stay in the \
              original files",
             rebuilt.left_out
-        );
+        ));
     }
     for id in &rebuilt.torn {
-        eprintln!("warning: transaction {id} may be torn between groups; check the rows that it touches");
+        say(format_args!(
+            "warning: transaction {id} may be torn between groups; check the rows that it touches"
+        ));
     }
 }
 

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::backup::shown;
 use super::rebuild::{warn_of_replay, with_left_out};
-use super::{Answer, Failure};
+use super::{Answer, Failure, say};
 
 const ABOUT: &str = "\
 Use it only when a majority of the members is lost for good, or the log of a sole node is damaged.
@@ -47,7 +47,7 @@ pub(crate) struct RecoverArguments {
 
 pub(crate) fn run(arguments: &RecoverArguments, thunks: Registry) -> Result<Answer, Failure> {
     let confirm = |rebuilt: &Rebuilt| {
-        eprintln!("{}", consequences(rebuilt));
+        say(consequences(rebuilt));
         warn_of_replay(rebuilt);
         arguments.yes || is_confirmed()
     };
@@ -86,7 +86,7 @@ fn consequences(rebuilt: &Rebuilt) -> String {
 
 fn is_confirmed() -> bool {
     if io::stdin().is_terminal() {
-        eprint!("Type `yes` to go on: ");
+        crate::stderr::write(b"Type `yes` to go on: ");
     }
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).is_ok() && answer.trim() == "yes"

@@ -9,7 +9,7 @@ use plimsoll::store::StoreError;
 use plimsoll_core::internal::OTHER_CODE;
 use serde_json::{Value, json};
 
-use super::{Answer, Failure};
+use super::{Answer, Failure, say};
 
 const ABOUT: &str = "\
 Stop the node first. If its log is complete and one version of the program has run all of it,
@@ -43,9 +43,9 @@ pub(crate) fn run(arguments: &RepairArguments) -> Result<Answer, Failure> {
     let repaired = repaired.map_err(|error| Failure::Failed(error.to_string()))?;
     let folder = arguments.folder.display().to_string();
     if arguments.trust_code {
-        eprintln!(
+        say(
             "warning: the next start runs transactions whose results are missing with its own code; where that \
-             differs from the code that answered them, acknowledged results change"
+             differs from the code that answered them, acknowledged results change",
         );
     }
     let number = repaired.node.map(|node| node.number());

@@ -18,7 +18,7 @@ use plimsoll_core::internal::has_failed;
 use serde_json::{Value as Json, json};
 use tokio::time::timeout;
 
-use super::{Answer, Failure};
+use super::{Answer, Failure, say};
 use crate::ask::source::Source;
 
 const EXIT_STATUS: &str = "\
@@ -143,7 +143,7 @@ async fn with_rows(snapshot: &Snapshot) -> Result<BTreeMap<String, Listed>, Read
             tables.insert(name.to_owned(), listed);
         }
     }
-    eprintln!("there are too many raw keys to search past all of them; tables that are not registered may be missing");
+    say("there are too many raw keys to search past all of them; tables that are not registered may be missing");
     Ok(tables)
 }
 

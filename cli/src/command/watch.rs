@@ -68,7 +68,7 @@ impl WatchArguments {
             watch = watch.after(after);
         }
         let begun = watch.begin().await.map_err(failed)?;
-        eprintln!("watching for changes after {}", begun.hlc);
+        say(format_args!("watching for changes after {}", begun.hlc));
         let mut printed = 0;
         let mut typed = match self.span.table {
             Some(_) => Some(Typed::of(database).await),

@@ -14,7 +14,7 @@ use plimsoll_http::typed::Typed;
 use serde_json::{Map, Value, json};
 
 use super::read::Span;
-use super::{Answer, Failure};
+use super::{Answer, Failure, say};
 use crate::ask::Ask;
 use crate::ask::access::Access;
 use crate::ask::input::Input;
@@ -291,7 +291,7 @@ impl TxnArguments {
 fn read_script(path: &Path, form: Form) -> Result<Operations, Failure> {
     let Input { name, source } = Input::open(path)?;
     if path.as_os_str() == "-" && io::stdin().is_terminal() {
-        eprintln!("enter one operation per line, then Ctrl-D:");
+        say("enter one operation per line, then Ctrl-D:");
     }
     let text = text::read_from(source, 4 * RECORD_BYTES_MAX).map_err(|error| match error.kind() {
         io::ErrorKind::FileTooLarge => format!("{error}, but a transaction is limited to {RECORD_BYTES_MAX}; split it"),

@@ -2,21 +2,23 @@
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::fmt;
-use std::io::{IsTerminal, Write};
+use std::io::{self, IsTerminal, Write};
 use std::str::FromStr;
 
 use clap::ValueEnum;
 use plimsoll::text::escaped;
 use serde::Deserialize;
+use tracing::{Level, Metadata};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
-use tracing_subscriber::fmt::{FormatFields, layer};
+use tracing_subscriber::fmt::{FormatFields, MakeWriter, layer};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::command::Failure;
+use crate::stderr;
 
 /// The log format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, ValueEnum)]
@@ -88,12 +90,44 @@ impl<'w> FormatFields<'w> for EscapedFields {
     }
 }
 
-/// From now on the log of this process goes to standard error.
+/// Takes each event in one write.
+#[derive(Clone, Copy)]
+struct Sink(fn(&[u8]));
+
+impl MakeWriter<'_> for Sink {
+    type Writer = Self;
+
+    fn make_writer(&self) -> Self {
+        *self
+    }
+
+    fn make_writer_for(&self, event: &Metadata<'_>) -> Self {
+        match *event.level() {
+            Level::ERROR => Self(stderr::write_urgently),
+            _ => *self,
+        }
+    }
+}
+
+impl Write for Sink {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        self.0(line);
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// From now on the log of this process goes to standard error, without waiting for its reader.
 pub(crate) fn begin(filter: &LogFilter, form: LogForm) -> Result<(), Failure> {
-    let (log, to) = (registry().with(filter.0.clone()), layer().with_writer(std::io::stderr));
+    stderr::detach().map_err(|error| Failure::Failed(format!("cannot start the thread of the log: {error}")))?;
+    let log = registry().with(filter.0.clone());
+    let to = layer().with_writer(Sink(stderr::write));
     let set = match form {
         LogForm::Human => {
-            let to = to.with_ansi(std::io::stderr().is_terminal());
+            let to = to.with_ansi(io::stderr().is_terminal());
             log.with(to.fmt_fields(EscapedFields)).try_init()
         }
         LogForm::Json => log.with(to.json()).try_init(),
@@ -102,11 +136,18 @@ pub(crate) fn begin(filter: &LogFilter, form: LogForm) -> Result<(), Failure> {
 }
 
 /// From now on, a panic whose message has control characters is reported with these escaped: a thunk
-/// may quote its caller's text. Every other panic goes to the hook that was set before.
-pub(crate) fn escape_panics() {
+/// may quote its caller's text. Every other panic goes to the program's own hook, if it has set one.
+///
+/// The standard hook would block a thunk's thread while nothing reads standard error, so it is not
+/// used once the log has begun.
+pub(crate) fn report_panics() {
     let before = std::panic::take_hook();
+    // Taking a hook leaves the standard one in its place. If the comparison misses that they are the
+    // same, the standard hook is only treated like a program's own.
+    let is_standard = std::ptr::eq(&*before, &*std::panic::take_hook());
     std::panic::set_hook(Box::new(move |panic| {
-        if panic.payload_as_str().is_none_or(|message| escaped(message) == message) {
+        let is_plain = panic.payload_as_str().is_none_or(|message| escaped(message) == message);
+        if is_plain && !(is_standard && stderr::is_detached()) {
             return before(panic);
         }
         let (thread, trace) = (std::thread::current(), Backtrace::capture());
@@ -114,14 +155,50 @@ pub(crate) fn escape_panics() {
         if trace.status() == BacktraceStatus::Captured {
             report += &trace.to_string();
         }
-        // A panic here would abort the process.
-        let _ = std::io::stderr().write_all(escaped(&report).as_bytes());
+        stderr::write_urgently(escaped(&report).as_bytes());
     }));
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn neither_lines_nor_panics_wait_for_a_stalled_reader_who_learns_how_many_were_dropped() {
+        use std::io::{BufRead, BufReader, Read};
+        use std::process::{Command, Stdio};
+        const CHILD: &str = "STALLED_CHILD";
+        const LINES: usize = 1_000;
+
+        if std::env::var_os(CHILD).is_some() {
+            report_panics();
+            begin(&LogFilter::default(), LogForm::Json).unwrap();
+            let text = "x".repeat(4_000);
+            (1..LINES).for_each(|_| tracing::error!(text));
+            std::panic::catch_unwind(|| panic!("in a thunk")).unwrap_err();
+            println!("all is logged");
+            io::stdin().read_to_end(&mut Vec::new()).unwrap();
+            return;
+        }
+        let mut child = Command::new(std::env::current_exe().unwrap());
+        child.args(["--nocapture", "wait_for_a_stalled_reader"]).env(CHILD, "1");
+        child
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
+        let mut child = child.spawn().unwrap();
+        let mut said = BufReader::new(child.stdout.take().unwrap()).lines();
+        assert!(said.any(|line| line.unwrap().contains("all is logged")));
+        let log = BufReader::new(child.stderr.take().unwrap()).lines();
+        let (written, dropped) = (log.enumerate())
+            .find_map(|(count, line)| {
+                let line: serde_json::Value = serde_json::from_str(&line.unwrap()).unwrap();
+                Some((count, line["fields"]["lines"].as_u64()? as usize))
+            })
+            .unwrap();
+        assert!(dropped > 0 && written + dropped == LINES, "{written} and {dropped}");
+        assert!(child.wait().unwrap().success());
+    }
 
     #[test]
     fn a_filter_begins_with_a_level_and_is_shown_as_it_is_read() {

@@ -4,6 +4,7 @@ pub(crate) mod config;
 mod http;
 mod keys;
 pub(crate) mod log;
+mod reload;
 mod size;
 mod span;
 mod tended;
@@ -17,9 +18,10 @@ use plimsoll::thunk::Registry;
 use serde_json::json;
 
 use crate::ask::access::credentials;
-use crate::command::Failure;
 use crate::command::code::COMMIT;
+use crate::command::{Failure, say};
 use crate::signals::{End, Hangup, hangup};
+use crate::stderr;
 use config::Config;
 use log::LogForm;
 
@@ -71,6 +73,9 @@ async fn serve(config: Config, program: Program) -> Result<(), Failure> {
         return Err(Failure::Usage(format!(
             "n{member} is among the members, but has no address; add `--peer {member}=HOST:PORT`"
         )));
+    }
+    if let Some(file) = &config.http_tokens {
+        file.warn_if_empty();
     }
     let ends = http::listen(&config, credentials.certificate())?;
     let interim = http::answer_while_opening(&ends, &credentials)?;
@@ -157,16 +162,15 @@ fn say_that_it_serves(members: Option<&Members>, own: NodeId, config: &Config, h
                 true => String::new(),
                 false => format!(", and it answers {}", http.join(" ")),
             };
-            // In one piece, so that a program that reads along gets the whole line.
             let line = format!("{own} serves at {address}, its data directory is {folder}{http}");
-            eprintln!("{line}");
+            say(line);
         }
         LogForm::Json => {
             let mut line = json!({ "message": "serves", "node": own.number(), "address": address, "folder": folder });
             if !http.is_empty() {
                 line["http"] = json!(http);
             }
-            eprintln!("{line}");
+            stderr::write(format!("{line}\n").as_bytes());
         }
     }
     let Some(members) = members else { return };

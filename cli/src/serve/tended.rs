@@ -8,6 +8,7 @@ use plimsoll::Plimsoll;
 use plimsoll::net::REVOKED;
 use tokio::time::sleep;
 
+use super::reload::{check_not_spent, without_blocking};
 use crate::ask::access::credentials;
 use crate::command::certs::{AUTHORITY, CERTIFICATE, KEY};
 use crate::signals::Hangup;
@@ -15,21 +16,30 @@ use crate::signals::Hangup;
 /// How often the files are checked. They have only a few kilobytes.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
+const FILES: [&str; 4] = [CERTIFICATE, KEY, AUTHORITY, REVOKED];
+
 /// Reads the credentials in `folder` again after each change and each signal, for ever. Unusable
 /// credentials change nothing.
 pub(super) async fn tend(database: &Plimsoll, folder: &Path, hangup: &mut Hangup) {
-    let mut seen = contents(folder);
+    let files = FILES.map(|name| folder.join(name));
+    let mut seen = without_blocking(folder, &files, contents).await;
     loop {
         let is_told = tokio::select! {
             _ = hangup.recv() => true,
             () = sleep(LOOK_EVERY) => false,
         };
-        let found = contents(folder);
+        let found = without_blocking(folder, &files, contents).await;
         if !is_told && found == seen {
             continue;
         }
         seen = found;
-        let read = credentials(folder).map_err(|error| error.to_string());
+        let read = match &seen {
+            Ok(_) => {
+                let read = |folder: &Path| credentials(folder).map_err(|error| error.to_string());
+                without_blocking(folder, &files, read).await
+            }
+            Err(error) => Err(error.clone()),
+        };
         let renewed = read.and_then(|credentials| {
             let taken = database.renew(&credentials).map_err(|error| error.to_string());
             taken.map(|()| credentials)
@@ -47,7 +57,16 @@ pub(super) async fn tend(database: &Plimsoll, folder: &Path, hangup: &mut Hangup
     }
 }
 
-/// The content of the files; `None` for a missing file.
-fn contents(folder: &Path) -> [Option<Vec<u8>>; 4] {
-    [CERTIFICATE, KEY, AUTHORITY, REVOKED].map(|name| fs::read(folder.join(name)).ok())
+/// The content of the files; `None` for a missing file. A spent pipe is an error, because as the
+/// list of revoked certificates it would admit them all again.
+fn contents(folder: &Path) -> Result<Vec<Option<Vec<u8>>>, String> {
+    let content = |name| {
+        let file = folder.join(name);
+        let content = fs::read(&file).ok();
+        if let Some(content) = &content {
+            check_not_spent(&file, content).map_err(|error| format!("{name}: {error}"))?;
+        }
+        Ok(content)
+    };
+    FILES.into_iter().map(content).collect()
 }

@@ -17,6 +17,8 @@ mod first;
 mod serve;
 #[path = "../../../cli/src/signals.rs"]
 mod signals;
+#[path = "../../../cli/src/stderr.rs"]
+mod stderr;
 
 use std::fs;
 use std::path::PathBuf;

@@ -57,8 +57,15 @@ groups:
         expr: plimsoll_peers_unheard > 0
         for: 5m
         annotations: { summary: "{{ $labels.node }} hears nothing from a member: `plimsoll status` names it" }
+      # A follower that has died exports nothing, so this keeps its last value for as long as it is a
+      # target of Prometheus, or no other follower of its job has replaced it.
+      - record: instance:plimsoll_backup_restorable_timestamp_seconds:last
+        expr: >-
+          plimsoll_backup_restorable_timestamp_seconds
+          or (last_over_time(instance:plimsoll_backup_restorable_timestamp_seconds:last[1d]) and on (job, instance) up)
+          or (last_over_time(instance:plimsoll_backup_restorable_timestamp_seconds:last[1d]) unless on (job) plimsoll_backup_restorable_timestamp_seconds)
       - alert: PlimsollBackupStale
-        expr: time() - max_over_time(plimsoll_backup_restorable_timestamp_seconds[1d]) > 300
+        expr: time() - max_over_time(instance:plimsoll_backup_restorable_timestamp_seconds:last[1d]) > 300
         for: 10m
         annotations: { summary: "The last minutes cannot be restored from the backup" }
       - alert: PlimsollBackupGap

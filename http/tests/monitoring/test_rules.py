@@ -30,7 +30,7 @@ def wait_for_load(cluster):
 
 def test_each_rule_fires_and_stays_silent_on_written_series():
     cases = ROOT / "packaging/tests/alerts.test.yaml"
-    run(PROMTOOL, "test", "rules", cases)
+    run(PROMTOOL, "test", "rules", cases, cases.with_name("alerts-over-days.test.yaml"))
     alerts = re.findall(r"alert: Plimsoll(\w+)", RULES.read_text())
     real = "".join(re.findall(r"\.fires\(.*", Path(__file__).read_text()))
     assert [one for one in alerts if one not in cases.read_text() or f'"{one}"' not in real] == []

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt, parse_url_opts};
+use object_store::{ObjectStore, ObjectStoreExt, PutResult, parse_url_opts};
 use plimsoll::codec::{self, Decode, Encode, Kind};
 use plimsoll::store::disk::FolderDisk;
 use plimsoll_core::internal::is_stray_file;
@@ -19,6 +19,7 @@ use url::Url;
 
 use crate::error::{BackupError, with_causes};
 use crate::progress::{Progress, Tracker};
+use crate::uploads::{LARGE_BYTES, Uploads};
 
 /// How many objects are read or written at the same time.
 pub(crate) const OBJECTS_AT_ONCE: usize = 8;
@@ -26,6 +27,14 @@ pub(crate) const OBJECTS_AT_ONCE: usize = 8;
 /// For how long a backup that follows the changes repeats a request, and the longest pause.
 const FOLLOWER_PATIENCE: Duration = Duration::from_secs(15 * 60);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// A store's own default gives every request 30 s in all, which a slow link cannot meet. With these,
+/// a request fails only when its response has made no progress for so long.
+const TIMEOUTS: &[(&str, &str)] = &[("timeout", "1h"), ("read_timeout", "30s")];
+
+/// The progress of an upload cannot be seen, so a large one has a limit in all. This one lets 4 MiB
+/// pass at 0.25 Mbit/s, and ends within the three minutes in which a store repeats a request.
+const UPLOAD_TIMEOUTS: &[(&str, &str)] = &[("timeout", "150s")];
 
 /// Settings of Azure's own tools, and the names under which the store takes them.
 const RENAMED: [(&str, &str); 2] = [
@@ -53,6 +62,9 @@ pub struct Archive {
     /// The place as the user wrote it.
     place: String,
     store: Arc<dyn ObjectStore>,
+    /// The same store, perhaps with other timeouts, for large uploads.
+    upload_store: Arc<dyn ObjectStore>,
+    uploads: Arc<Uploads>,
     prefix: Path,
     /// Set if the store is a folder.
     folder: Option<PathBuf>,
@@ -90,10 +102,14 @@ impl Archive {
                         tracing::warn!("{name} is not supported, and is ignored; set {instead}");
                     }
                 }
-                let (store, prefix) =
-                    parse_url_opts(&url, settings()).map_err(|error| unusable(with_causes(&error)))?;
+                let open = |timeouts| {
+                    let settings = with_timeouts(settings(), timeouts);
+                    parse_url_opts(&url, settings).map_err(|error| unusable(with_causes(&error)))
+                };
+                let (store, prefix) = open(TIMEOUTS)?;
                 return Ok(Self {
                     place: place.to_owned(),
+                    upload_store: open(UPLOAD_TIMEOUTS)?.0.into(),
                     ..Self::in_store(store.into(), prefix)
                 });
             }
@@ -121,6 +137,8 @@ impl Archive {
     pub fn in_store(store: Arc<dyn ObjectStore>, prefix: Path) -> Self {
         Self {
             place: format!("{store}/{prefix}"),
+            upload_store: Arc::clone(&store),
+            uploads: Arc::default(),
             store,
             prefix,
             folder: None,
@@ -155,11 +173,14 @@ impl Archive {
     where
         F: Future<Output = object_store::Result<T>>,
     {
-        let (began, mut pause) = (Instant::now(), PAUSE_MAX / 32);
+        let mut pause = PAUSE_MAX / 32;
+        // An upload may wait long for its turn, which is no failure of the store.
+        let mut failing_since = None;
         loop {
             match request().await {
                 Err(error)
-                    if began.elapsed() < self.patience && !matches!(error, object_store::Error::NotFound { .. }) =>
+                    if failing_since.get_or_insert_with(Instant::now).elapsed() < self.patience
+                        && !matches!(error, object_store::Error::NotFound { .. }) =>
                 {
                     let error = with_causes(&error);
                     tracing::warn!(place = self.place, %error, "the backup store has failed; trying again");
@@ -226,11 +247,13 @@ impl Archive {
     ) -> impl Future<Output = Result<(), BackupError>> + Send + use<> {
         let (archive, path) = (self.clone(), self.path(name));
         let bytes = Bytes::from(bytes);
-        async move {
-            archive
-                .request(|| archive.store.put(&path, bytes.clone().into()))
-                .await
-                .map(drop)
+        async move { archive.request(|| archive.put(&path, bytes.clone())).await.map(drop) }
+    }
+
+    async fn put(&self, path: &Path, bytes: Bytes) -> object_store::Result<PutResult> {
+        match bytes.len() < LARGE_BYTES {
+            true => self.store.put(path, bytes.into()).await,
+            false => self.uploads.run(self.upload_store.put(path, bytes.into())).await,
         }
     }
 
@@ -300,7 +323,7 @@ fn names_in(folder: &std::path::Path) -> io::Result<Vec<String>> {
 }
 
 /// The settings of object stores in the environment.
-fn settings() -> impl Iterator<Item = (String, String)> {
+fn settings() -> Vec<(String, String)> {
     let text = |(name, value): (OsString, OsString)| Some((name.into_string().ok()?, value.into_string().ok()?));
     let of_stores = |(name, _): &(String, String)| {
         let mut prefixes = ["AWS_", "AZURE_", "GOOGLE_"].into_iter();
@@ -310,7 +333,20 @@ fn settings() -> impl Iterator<Item = (String, String)> {
     // They come first, so that the store's own names count if both are set.
     let renamed = RENAMED.map(|(name, own)| Some((own.to_owned(), std::env::var(name).ok()?)));
     all.splice(..0, renamed.into_iter().flatten());
-    all.into_iter()
+    all
+}
+
+/// Adds these timeouts to the settings, unless the user has set a timeout for requests.
+fn with_timeouts(mut settings: Vec<(String, String)>, timeouts: &[(&str, &str)]) -> Vec<(String, String)> {
+    let is_timeout = |(name, _): &(String, String)| matches!(name.split_once('_'), Some((_, "TIMEOUT")));
+    if !settings.iter().any(is_timeout) {
+        // They come first, so that a read timeout of the user's counts.
+        let timeouts = timeouts
+            .iter()
+            .map(|&(name, value)| (name.to_owned(), value.to_owned()));
+        settings.splice(..0, timeouts);
+    }
+    settings
 }
 
 /// The bytes of an object.

@@ -58,6 +58,7 @@ mod take;
 mod target;
 mod tasks;
 mod upkeep;
+mod uploads;
 
 pub use archive::Archive;
 pub use error::BackupError;

@@ -223,13 +223,15 @@ return void 0}function hex(bytes){return Array.from(bytes,byte=>byte.toString(16
 const number=Number(text);return Number.isSafeInteger(number)||/[.e]/i.test(text)?number:BigInt(text)}
 function parse2(text){return/(?:^|[\s:,[])-?\d{16}/.test(text)?parse(text,null,parseNumber):JSON.parse(
 text)}function stringify2(value){return stringify(value,(_,item)=>item instanceof Uint8Array?{hex:hex(
-item)}:item)}function objectOf(text){try{const answer=parse2(text);return typeof answer==="object"&&answer!==null?
-answer:void 0}catch{return void 0}}async function failureOf(response){const text=await response.text();
-const reason=`HTTP ${String(response.status)}: ${JSON.stringify(text.slice(0,200))}`;return new Failed(
-response.status,objectOf(text)??{reason})}async function expectJson(response,field){if(!response.ok)
-throw await failureOf(response);const answer=objectOf(await response.text());if(answer&&field in answer)
-return answer;throw new Failed(null,{reason:`invalid response from ${response.url}`})}function isFinal(error){
-if(!(error instanceof Failed)||error.status===null)return false;if(error.status===500)return"outcome"in
+item)}:item)}var NO_ROUTE=[302,303,307,404,405,421];var unrouted=new WeakSet;function objectOf(text){try{const answer=parse2(
+text);return typeof answer==="object"&&answer!==null?answer:void 0}catch{return void 0}}async function failureOf(response){
+const text=await response.text();const answer=objectOf(text);const reason=`HTTP ${String(response.status)}\
+: ${JSON.stringify(text.slice(0,200))}`;const failed=new Failed(response.status,answer??{reason});if(NO_ROUTE.
+includes(response.status)&&answer?.reason===void 0)unrouted.add(failed);return failed}function isUnrouted(failed){
+return unrouted.has(failed)}async function expectJson(response,field){if(!response.ok)throw await failureOf(
+response);const answer=objectOf(await response.text());if(answer&&field in answer)return answer;throw new Failed(
+null,{reason:`invalid response from ${response.url}`})}function isFinal(error){if(!(error instanceof
+Failed)||error.status===null||isUnrouted(error))return false;if(error.status===500)return"outcome"in
 error.answer;return error.status<500&&error.status!==408&&error.status!==429}function isUnsent(cause){
 if(cause instanceof AggregateError)return cause.errors.every(isUnsent);const{syscall,code}=cause??{};
 const handshake=/CERT|^UNABLE_TO_VERIFY_LEAF_SIGNATURE$|^UND_ERR_CONNECT_TIMEOUT$/;return syscall===
@@ -275,7 +277,7 @@ if(this.update.isConnected&&result===this.result)return;this.result=result;this.
 output,error,at:said.at,isConnected:true})}onFailure(failure){this.failure=failure;this.hasEnded=isFinal(
 failure);const isKnown=!this.update.isConnected&&this.update.error!==void 0;if(this.hasEnded||!isKnown)
 this.#publish({...this.update,error:failure,isConnected:false})}#publish(update){this.update=update;
-try{this.#notify()}catch(error){queueMicrotask(()=>{throw error})}}};var Stream=class{#link;#list=new Set;#characters=0;#control;#unanswered=new Set;#progressAt=0;#reopenAt=Infinity;#timer;#pauseMs=0;#failedAt=-Infinity;#failed=new Set;constructor(link){
+try{this.#notify()}catch(error){queueMicrotask(()=>{throw error})}}};var Stream=class{#link;#list=new Set;#characters=0;#control;#unanswered=new Set;#progressAt=0;#reopenAt=Infinity;#timer;#pauseMs=0;#failedAt=-Infinity;#failed=new Set;#wasListServed=false;constructor(link){
 this.#link=link}hasRoomFor({item}){const{size}=this.#list;return size===0||size<LIST_LENGTH_MAX&&this.#characters+
 item.length<=LIST_CHARACTERS_MAX}add(subscription){this.#list.add(subscription);this.#characters+=subscription.
 item.length;this.#reopenIn(0)}remove(subscription){if(!this.#list.delete(subscription))return;this.#characters-=
@@ -292,8 +294,9 @@ if(reader)await this.#read(node,reader,signal,({subscription})=>list[subscriptio
 all(list.map(subscription=>this.#readAlone(node,subscription,signal)))}catch(error){this.#fail(list,
 this.#link.failure(error),signal)}}async#connect(node,body,signal){try{const headers={"Content-Type":"\
 application/json"};const response=await this.#link.fetch(node+"/v1/live",{method:"POST",body,headers,
-signal});if(response.ok)return{node,reader:await EventReader.open(response)};const failed=await failureOf(
-response);if(failed.status===404||failed.status===405)return{node};throw failed}catch(error){if(!signal.
+signal});if(response.ok){const reader=await EventReader.open(response);this.#wasListServed=true;return{
+node,reader}}const failed=await failureOf(response);const isOutage=this.#wasListServed&&isUnrouted(failed);
+if((failed.status===404||failed.status===405)&&!isOutage)return{node};throw failed}catch(error){if(!signal.
 aborted&&!isFinal(error))this.#onAttemptFailed(this.#link.failure(error));throw error}}#onAttemptFailed(failure){
 for(const subscription of this.#list){if(subscription.update.isConnected)subscription.onFailure(failure);else
 subscription.failure=failure}}async#readAlone(node,subscription,signal){try{const response=await this.#link.
@@ -368,9 +371,9 @@ true}async get(key,mode="strict"){const bytes=toBytes(key);if(bytes.length===0){
 {to:"00",mode})).entries;return entry?toBytes(entry.value):null}const path=`${keyPath(bytes)}&mode=${encodeURIComponent(
 mode)}`;return this.#race(async(node,signal)=>{const response=await this.#request(node+path,{signal});
 if(response.ok)return new Uint8Array(await response.arrayBuffer());const failed=await failureOf(response);
-const isOfNode=response.headers.has("plimsoll-at")||response.type==="cors";if(response.status===404&&
-isOfNode)return null;throw failed})}async*scan(prefix,how="strict"){const query=typeof how==="string"?
-{prefix:hex(toBytes(prefix??"")),mode:how}:rowsQuery(prefix,how);for(;;){const page=await this.#page(
+const isOfNode=response.headers.has("plimsoll-at")||response.type==="cors"&&!isUnrouted(failed);if(response.
+status===404&&isOfNode)return null;throw failed})}async*scan(prefix,how="strict"){const query=typeof how===
+"string"?{prefix:hex(toBytes(prefix??"")),mode:how}:rowsQuery(prefix,how);for(;;){const page=await this.#page(
 query);for(const entry of page.entries)yield decode(entry);if(page.next===null)return;query.after=page.
 next;query.mode="at:"+page.at}}watch(prefix="",after,{signal}={}){return closable(signal,closed=>this.#changes(
 prefix,after,closed))}consume(feed,mark,{signal}={}){const post=(step,body,closed)=>{const path=`/v1\
@@ -390,9 +393,9 @@ id),"outcome")}async resolve(id){try{const path=`/v1/transactions/${encodeURICom
 return await this.#fetch("POST",path,"outcome")}catch(error){throw error instanceof Failed&&error.status!==
 400?unknown(id,error):error}}async#request(url,init){const headers=new Headers(this.headers);new Headers(
 init.headers).forEach((value,name)=>{headers.set(name,value)});const response=await fetch(url,{...init,
-headers});this.#clock.learn(response);this.#asksForIds||=response.headers.get("plimsoll-ids")==="ask";
-return response}async#idFor(thunk,args){const body=stringify2({call:thunk,arguments:args})??null;const headers={
-"Content-Type":"application/json"};return this.#race(async(node,signal)=>{const response=await this.#request(
+headers,cache:"no-store"});this.#clock.learn(response);this.#asksForIds||=response.headers.get("plim\
+soll-ids")==="ask";return response}async#idFor(thunk,args){const body=stringify2({call:thunk,arguments:args})??
+null;const headers={"Content-Type":"application/json"};return this.#race(async(node,signal)=>{const response=await this.#request(
 node+"/v1/ids",{method:"POST",body,headers,signal});if(response.status<400||response.status>=500){return(await expectJson(
 response,"id")).id}await response.body?.cancel();return void 0})}#failure(cause){if(cause instanceof
 Failed)return cause;const why=cause instanceof Error?`: ${String(cause.cause instanceof Error?cause.

@@ -88,6 +88,8 @@ _STARTING = 1.0
 _PAUSE_MAX = 30.0
 # While a feed has nothing, the pause between two requests doubles from the first to the second.
 _FEED_PAUSE_MIN, _FEED_PAUSE_MAX = 0.005, 0.2
+# What a gateway answers by itself while it has no route to a node, as during a restart.
+_NO_ROUTE = (302, 303, 307, 404, 405, 421)
 
 _T = TypeVar("_T")
 _Key = TypeVar("_Key")
@@ -132,6 +134,8 @@ class Failed(Exception):
 
     `status` is the HTTP status, or None if no node answered, and `answer` is the response's JSON.
     """
+
+    _is_unrouted = False
 
     def __init__(self, status: int | None, answer: dict[str, Any]) -> None:
         super().__init__(answer.get("reason", "no answer"))
@@ -289,11 +293,12 @@ def _object(response: httpx.Response) -> dict[str, Any] | None:
 
 
 def _failure(response: httpx.Response) -> Failed:
-    # A gateway answers in its own format.
-    answer = _object(response) or {
-        "reason": f"HTTP {response.status_code}: {response.text[:200]!r}"
-    }
-    return Failed(response.status_code, answer)
+    # A node gives a reason, and a gateway answers in its own format.
+    answer = _object(response) or {}
+    text = {"reason": f"HTTP {response.status_code}: {response.text[:200]!r}"}
+    failed = Failed(response.status_code, answer or text)
+    failed._is_unrouted = response.status_code in _NO_ROUTE and "reason" not in answer
+    return failed
 
 
 def _expect(response: httpx.Response, field: str) -> dict[str, Any]:
@@ -308,6 +313,8 @@ def _expect(response: httpx.Response, field: str) -> dict[str, Any]:
 
 def _is_final(failed: Failed) -> bool:
     """Whether another attempt would fail in the same way."""
+    if failed._is_unrouted:
+        return False
     if failed.status == 500:
         return "outcome" in failed.answer
     return failed.status is not None and failed.status < 500 and failed.status not in (408, 429)
@@ -545,6 +552,7 @@ class _Stream:
         # Those that have failed on the present connection.
         self._failed: set[_Subscription] = set()
         self._pause, self._failed_at = 0.0, -math.inf
+        self._was_list_served = False
 
     def has_room_for(self, subscription: _Subscription) -> bool:
         fits = self._bytes + len(subscription.item) <= _LIST_BYTES_MAX
@@ -611,14 +619,18 @@ class _Stream:
 
         async def connect(node: str) -> tuple[str, _Events | None]:
             try:
-                return node, await _Events.open(self._http, node, "/v1/live", body)
+                events = await _Events.open(self._http, node, "/v1/live", body)
             except Exception as error:
                 failure = _as_failure(error, node)
-                if failure.status in (404, 405):  # It takes no lists, as nodes of 0.3.0.
+                # Nodes of 0.3.0 take no lists, and a gateway may have no route for them.
+                is_outage = self._was_list_served and failure._is_unrouted
+                if failure.status in (404, 405) and not is_outage:
                     return node, None
                 if task is self._task and not _is_final(failure):
                     self._on_attempt_failed(failure)
                 raise
+            self._was_list_served = True
+            return node, events
 
         async def read(events: _Events, alone: _Subscription | None = None) -> NoReturn:
             try:

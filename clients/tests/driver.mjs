@@ -16,6 +16,13 @@ function encode(_, item) {
   return typeof item === "bigint" ? { $int: String(item) } : item;
 }
 
+// As under a framework that caches every response unless the request forbids it.
+const plainFetch = fetch;
+globalThis.fetch = (url, init) => {
+  if (init.cache !== "no-store") throw new Error(`a cache may answer ${url}`);
+  return plainFetch(url, init);
+};
+
 const now = Date.now;
 const subscriptions = new Map();
 

@@ -124,8 +124,34 @@ def test_a_slow_transaction_is_not_given_up(client):
 
 def test_a_gateways_404_is_not_an_absent_key(client):
     with Scripted((404, "no such service")) as gateway:
-        [result] = client.results([gateway.url], ("get", "k"))
+        [result] = client.results([gateway.url], ("get", "k"), deadline=2)
     assert (result["error"], result["status"]) == ("Failed", 404)
+
+
+NO_ROUTE = [(404, "no such route"), (404, {"message": "no route"}), (405, ""), (421, "")]
+
+
+def test_calls_outlast_a_gateway_without_a_route_and_end_at_a_nodes_404(client):
+    with Scripted(*NO_ROUTE, COMMITTED) as gateway:
+        [result] = client.results([gateway.url], ("put", "k", "v"))
+    assert "value" in result and len({id for id, _ in gateway.requests}) == 1
+    with Scripted((404, {"reason": "no such query"}), (200, {"output": 1})) as node:
+        [result] = client.results([node.url], ("query", "none", {}))
+    assert (result["status"], result["message"]) == (404, "no such query")
+
+
+def test_streams_outlast_a_gateway_without_a_route(client):
+    def event(n):
+        return 200, f'id: {n}\ndata: {{"subscription": 0, "output": {n}, "changes": [{{}}]}}\n\n'
+
+    with Scripted(event(1), *NO_ROUTE, event(2)) as gateway:
+        assert client.values([gateway.url], ("live", "q", {}, [[]])) == [[1, 2]]
+        assert all(body for _, body in gateway.requests), "it goes on asking for a list"
+    with Scripted(*NO_ROUTE, event(1)) as gateway:
+        assert client.values([gateway.url], ("live", "q", {}, [])) == [[1]]
+    with Scripted(event(1), *NO_ROUTE, event(2)) as gateway:
+        [changes] = client.values([gateway.url], ("watch", "", None, 2))
+    assert [change["cursor"] for change in changes] == ["1", "2"]
 
 
 @pytest.mark.parametrize("status", [410, 503])

@@ -15,7 +15,7 @@ import { EventReader } from "./events.js";
 import { batches, FEED_HEDGE_MIN_MS } from "./feeds.js";
 import { hex, parse, stringify } from "./json.js";
 import { BACKOFF_MIN_MS, Racer } from "./race.js";
-import { expectJson, failureOf, hadNoEffect, isFinal, isFromFuture } from "./responses.js";
+import { expectJson, failureOf, hadNoEffect, isFinal, isFromFuture, isUnrouted } from "./responses.js";
 import { Subscription, Subscriptions } from "./subscriptions.js";
 
 /** How many ids with an unknown outcome a client remembers. */
@@ -344,7 +344,7 @@ export class Plimsoll<Api = unknown> {
       if (response.ok) return new Uint8Array(await response.arrayBuffer());
       const failed = await failureOf(response);
       // A gateway's 404 says nothing about the key. Its CORS rules may hide the header, though.
-      const isOfNode = response.headers.has("plimsoll-at") || response.type === "cors";
+      const isOfNode = response.headers.has("plimsoll-at") || (response.type === "cors" && !isUnrouted(failed));
       if (response.status === 404 && isOfNode) return null;
       throw failed;
     });
@@ -496,7 +496,8 @@ export class Plimsoll<Api = unknown> {
     new Headers(init.headers).forEach((value, name) => {
       headers.set(name, value);
     });
-    const response = await fetch(url, { ...init, headers });
+    // Some frameworks cache what `fetch` returns, whatever the response says.
+    const response = await fetch(url, { ...init, headers, cache: "no-store" });
     this.#clock.learn(response);
     this.#asksForIds ||= response.headers.get("plimsoll-ids") === "ask";
     return response;

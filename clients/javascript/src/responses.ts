@@ -4,6 +4,10 @@ import { parse } from "./json.js";
 // The declarations of the package come from that one file, so the errors are defined there.
 import { type Answer, Failed } from "./plimsoll.js";
 
+/** What a gateway answers by itself while it has no route to a node, as during a restart. */
+const NO_ROUTE = [302, 303, 307, 404, 405, 421];
+const unrouted = new WeakSet<Failed>();
+
 function objectOf(text: string): Answer | undefined {
   try {
     const answer = parse(text);
@@ -15,9 +19,17 @@ function objectOf(text: string): Answer | undefined {
 
 export async function failureOf(response: Response): Promise<Failed> {
   const text = await response.text();
-  // A gateway answers in its own format.
+  // A node gives a reason, and a gateway answers in its own format.
+  const answer = objectOf(text);
   const reason = `HTTP ${String(response.status)}: ${JSON.stringify(text.slice(0, 200))}`;
-  return new Failed(response.status, objectOf(text) ?? { reason });
+  const failed = new Failed(response.status, answer ?? { reason });
+  if (NO_ROUTE.includes(response.status) && answer?.reason === undefined) unrouted.add(failed);
+  return failed;
+}
+
+/** Whether a gateway has answered in place of a node that it may reach again soon. */
+export function isUnrouted(failed: Failed): boolean {
+  return unrouted.has(failed);
 }
 
 /** Returns the JSON of a successful response, which must have this field. */
@@ -29,7 +41,7 @@ export async function expectJson(response: Response, field: string): Promise<unk
 }
 
 export function isFinal(error: unknown): boolean {
-  if (!(error instanceof Failed) || error.status === null) return false;
+  if (!(error instanceof Failed) || error.status === null || isUnrouted(error)) return false;
   if (error.status === 500) return "outcome" in error.answer;
   return error.status < 500 && error.status !== 408 && error.status !== 429;
 }

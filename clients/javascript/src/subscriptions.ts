@@ -4,7 +4,7 @@ import { EventReader } from "./events.js";
 import { parse, stringify } from "./json.js";
 import { Aborted, type Answer, Failed, type Update } from "./plimsoll.js";
 import { BACKOFF_MIN_MS } from "./race.js";
-import { failureOf, isFinal } from "./responses.js";
+import { failureOf, isFinal, isUnrouted } from "./responses.js";
 
 /** What a node takes in one list, and a size well within its limit for a body. */
 const LIST_LENGTH_MAX = 1000;
@@ -91,6 +91,7 @@ class Stream {
   #failedAt = -Infinity;
   /** Those that have failed on the present connection. */
   #failed = new Set<Subscription>();
+  #wasListServed = false;
 
   constructor(link: Link) {
     this.#link = link;
@@ -150,14 +151,19 @@ class Stream {
     }
   }
 
-  /** There is no reader if the node takes no lists, as those of 0.3.0. */
+  /** There is no reader if the node takes no lists, as those of 0.3.0, or a gateway has no route for them. */
   async #connect(node: string, body: string, signal: AbortSignal): Promise<{ node: string; reader?: EventReader }> {
     try {
       const headers = { "Content-Type": "application/json" };
       const response = await this.#link.fetch(node + "/v1/live", { method: "POST", body, headers, signal });
-      if (response.ok) return { node, reader: await EventReader.open(response) };
+      if (response.ok) {
+        const reader = await EventReader.open(response);
+        this.#wasListServed = true;
+        return { node, reader };
+      }
       const failed = await failureOf(response);
-      if (failed.status === 404 || failed.status === 405) return { node };
+      const isOutage = this.#wasListServed && isUnrouted(failed);
+      if ((failed.status === 404 || failed.status === 405) && !isOutage) return { node };
       throw failed;
     } catch (error) {
       if (!signal.aborted && !isFinal(error)) this.#onAttemptFailed(this.#link.failure(error));

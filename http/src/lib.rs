@@ -67,8 +67,8 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
-use axum::http::StatusCode;
-use axum::http::header::CONNECTION;
+use axum::http::header::{CACHE_CONTROL, CONNECTION};
+use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::{from_fn, from_fn_with_state, map_response};
 use axum::response::Response;
 use axum::routing::{get, post, put};
@@ -76,6 +76,7 @@ use plimsoll::Plimsoll;
 use plimsoll::role::Role;
 use tokio::net::TcpListener;
 use tokio_rustls::rustls::ServerConfig;
+use tower::util::MapResponseLayer;
 
 pub use access::Access;
 pub use arguments::CallError;
@@ -183,6 +184,9 @@ fn budget_bytes(database: &Plimsoll) -> Option<usize> {
 /// All paths: health, status and metrics for all clients, data for those that `access` allows.
 ///
 /// A node's handle answers for that node; one on a database elsewhere, for all nodes that it asks.
+///
+/// Watches and live queries end only with the database. So with a server that waits for its open
+/// responses, shut the database down when the signal comes, and not after the server has returned.
 pub fn router(database: Plimsoll, access: Access) -> Router {
     Api::new(database).router(access)
 }
@@ -242,9 +246,20 @@ fn routes(api: Api, access: Access) -> Router {
         }))
         .fallback(problem::no_such_path)
         .method_not_allowed_fallback(problem::no_such_method)
-        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
-        .layer(cors)
+        .layer((
+            cors,
+            MapResponseLayer::new(uncached),
+            DefaultBodyLimit::max(BODY_BYTES_MAX),
+        ))
         .with_state(door)
+}
+
+/// A cache may keep a response that does not forbid it (RFC 9111), and would then answer a strict
+/// read or a probe with the past. A stream of events forbids it already.
+fn uncached(mut response: Response) -> Response {
+    let header = response.headers_mut().entry(CACHE_CONTROL);
+    header.or_insert(HeaderValue::from_static("no-store"));
+    response
 }
 
 /// What a node answers until its database is open: it is alive, and not ready.
@@ -261,7 +276,7 @@ pub fn while_opening() -> Router {
     Router::new()
         .route("/livez", get(health::live))
         .fallback(opening)
-        .layer(closing)
+        .layer((closing, MapResponseLayer::new(uncached)))
 }
 
 /// Answers requests until the process ends, or the future is dropped. Connections have timeouts,

@@ -466,3 +466,50 @@ super::grouped::also_with_groups!(
     a_dry_run_shows_what_would_happen_and_changes_nothing,
     add_refuses_a_typed_row_and_takes_any_raw_eight_bytes_as_a_number,
 );
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_response_may_be_kept_by_a_cache() {
+    let service = Service::new(Access::Open).await;
+    service.asked("PUT", "/v1/kv/a", "", b"1").await;
+    for (path, status) in [
+        ("/v1/kv/a", 200),
+        ("/v1/kv/absent", 404),
+        ("/v1/scan", 200),
+        ("/v1/query/none", 404),
+        ("/v1/thunks", 200),
+        ("/v1/txn", 405),
+        ("/livez", 200),
+        ("/metrics", 200),
+        ("/none", 404),
+    ] {
+        let answer = service.get(path).await;
+        assert_eq!(
+            (answer.status, answer.header("cache-control")),
+            (status, Some("no-store")),
+            "{path}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_graceful_shutdown_with_an_open_watch_ends_with_the_database() {
+    let database = crate::shape::builder().open().await.unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let (stop, stopped) = tokio::sync::oneshot::channel();
+    let server = axum::serve(listener, router(database.clone(), Access::Open));
+    let server = tokio::spawn(
+        server
+            .with_graceful_shutdown(async { stopped.await.unwrap() })
+            .into_future(),
+    );
+    let service = Service { address, database };
+    let mut watch = service.sent("GET", "/v1/watch", "", b"").await;
+    let mut begun = [0; 12];
+    watch.read_exact(&mut begun).await.unwrap();
+    assert_eq!(&begun, b"HTTP/1.1 200");
+    stop.send(()).unwrap();
+    service.database.shutdown().await;
+    let ended = timeout(Duration::from_secs(30), server).await;
+    ended.expect("the watch has ended").unwrap().unwrap();
+}

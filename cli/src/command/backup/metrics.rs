@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use axum::Router;
+use axum::http::header::CACHE_CONTROL;
 use axum::routing::get;
 use plimsoll_backup::{Archive, Progress};
 use tokio::net::TcpListener;
@@ -13,7 +14,8 @@ use crate::command::Failure;
 pub(super) async fn serve(address: SocketAddr, archive: Archive) -> Result<(), Failure> {
     let listener = TcpListener::bind(address).await;
     let listener = listener.map_err(|error| Failure::Failed(format!("cannot serve metrics at {address}: {error}")))?;
-    let router = Router::new().route("/metrics", get(async move || text(archive.progress())));
+    let metrics = async move || ([(CACHE_CONTROL, "no-store")], text(archive.progress()));
+    let router = Router::new().route("/metrics", get(metrics));
     tokio::spawn(plimsoll_http::serve(listener, router));
     Ok(())
 }

@@ -20,7 +20,16 @@ fn return_freed_memory_soon() {
     unsafe { mi_option_set_default(PURGE_DELAY, DELAY_MS) }
 }
 
+/// Where the system makes every page huge that can be, a node takes half as much memory again.
+/// mimalloc's `no_thp` only keeps it from asking for such pages.
+fn refuse_huge_pages() {
+    // A sandbox may forbid the call, which costs only memory.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
+}
+
 fn main() -> ExitCode {
+    refuse_huge_pages();
     return_freed_memory_soon();
     plimsoll_cli::main_with(plimsoll_cli::registry())
 }

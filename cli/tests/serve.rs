@@ -343,3 +343,12 @@ fn a_client_whose_certificate_has_ended_is_told_at_once() {
     );
     assert!(began.elapsed() < Duration::from_secs(2), "the file alone tells");
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn the_command_gets_no_transparent_huge_pages() {
+    let mut cluster = Cluster::new(1);
+    cluster.start(1, &[1]).await;
+    let status = fs::read_to_string(format!("/proc/{}/status", cluster.process_id(1))).unwrap();
+    assert!(status.contains("THP_enabled:\t0"), "{status}");
+}

@@ -211,9 +211,13 @@ impl Cluster {
         fs::read_to_string(self.log_path(node)).unwrap()
     }
 
+    pub(crate) fn process_id(&self, node: u32) -> u32 {
+        self.running[&node].id().expect("it runs")
+    }
+
     /// Sends a signal to a node that runs.
     pub(crate) fn signal(&self, node: u32, signal: Signal) {
-        let number = self.running[&node].id().expect("it runs");
+        let number = self.process_id(node);
         let number = Pid::from_raw(number.cast_signed()).expect("no process has the number 0");
         kill_process(number, signal).unwrap();
     }

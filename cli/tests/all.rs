@@ -26,4 +26,5 @@ mod recovery;
 mod repair;
 mod serve;
 mod silence;
+mod stderr;
 mod tables;

@@ -103,3 +103,83 @@ async fn https_shows_a_certificate_that_names_the_host_and_a_renewed_one_at_once
     timeout(PATIENCE, renewed).await.expect("the new certificate is shown");
     assert!(!answers("db1.example.org").await);
 }
+
+/// Waits until node 1 has logged this so many times.
+async fn logged(cluster: &Cluster, text: &str, times: usize) {
+    let found = async {
+        while cluster.log(1).matches(text).count() < times {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let waited = timeout(PATIENCE, found).await;
+    assert!(waited.is_ok(), "no {text:?} in {}", cluster.log(1));
+}
+
+async fn status_with(cluster: &Cluster, token: &str) -> u16 {
+    // Another test may have done so.
+    drop(rustls::crypto::ring::default_provider().install_default());
+    let request = Client::new().get(format!("{}/v1/thunks", http(cluster, 1)));
+    request.bearer_auth(token).send().await.unwrap().status().as_u16()
+}
+
+/// Makes `path` a pipe that gives this text once, as `<(command)` does. Keep the result open.
+#[cfg(target_os = "linux")]
+fn pipe_at(path: &std::path::Path, text: &str) -> std::io::PipeReader {
+    use std::io::Write;
+    use std::os::fd::AsRawFd;
+    let (reader, mut writer) = std::io::pipe().unwrap();
+    writer.write_all(text.as_bytes()).unwrap();
+    let pipe = format!("/proc/{}/fd/{}", std::process::id(), reader.as_raw_fd());
+    std::os::unix::fs::symlink(pipe, path).unwrap();
+    reader
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn sighup_keeps_the_tokens_and_revocations_that_came_through_pipes() {
+    const TOKEN: &str = "0123456789abcdef";
+    let mut cluster = Cluster::new(1);
+    let _tokens = pipe_at(&cluster.folder().join("tokens"), &format!("reader {TOKEN}"));
+    let _revoked = pipe_at(&cluster.credentials("node-1").join("revoked.txt"), "0a1b2c3d\n");
+    let settings = "http = '127.0.0.1:0'\nhttp_tokens = 'tokens'";
+    cluster.start_with(1, &[1], settings, "it answers http://").await;
+    cluster.signal(1, Signal::HUP);
+    logged(&cluster, "cannot reload the HTTP tokens", 1).await;
+    logged(&cluster, "revoked.txt: it is a pipe that gave nothing", 1).await;
+    assert_eq!(status_with(&cluster, TOKEN).await, 200);
+    assert!(!cluster.log(1).contains("reloaded the"), "{}", cluster.log(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_starts_without_tokens_and_serves_while_their_named_pipe_has_no_writer() {
+    let (mut cluster, [first, second]) = (Cluster::new(1), ["0123456789abcdef", "fedcba9876543210"]);
+    let file = cluster.folder().join("tokens");
+    fs::write(&file, "# nobody").unwrap();
+    let settings = "http = '127.0.0.1:0'\nhttp_tokens = 'tokens'";
+    cluster.start_with(1, &[1], settings, "it answers http://").await;
+    logged(&cluster, "has no HTTP tokens", 1).await;
+    assert_eq!(status_with(&cluster, first).await, 401);
+
+    fs::remove_file(&file).unwrap();
+    assert!(
+        std::process::Command::new("mkfifo")
+            .arg(&file)
+            .status()
+            .unwrap()
+            .success()
+    );
+    cluster.signal(1, Signal::HUP);
+    fs::write(&file, format!("reader {first}")).unwrap();
+    logged(&cluster, "reloaded the HTTP tokens", 1).await;
+
+    cluster.signal(1, Signal::HUP);
+    logged(&cluster, "reloaded the credentials", 2).await;
+    assert_eq!(timeout(PATIENCE, status_with(&cluster, first)).await, Ok(200));
+    let regular = cluster.folder().join("tokens.new");
+    fs::write(&regular, format!("reader {second}")).unwrap();
+    fs::rename(regular, file).unwrap();
+    logged(&cluster, "reloaded the HTTP tokens", 2).await;
+    assert_eq!(status_with(&cluster, second).await, 200);
+    cluster.signal(1, Signal::TERM);
+    assert!(cluster.ended(1).await.success());
+}

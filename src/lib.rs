@@ -129,6 +129,7 @@
 
 use plimsoll_core::encoding;
 
+mod blocking;
 pub mod guide;
 pub mod net;
 pub mod prelude;

@@ -38,7 +38,7 @@ const FLOORS: &[&[&str]] = &[
 ];
 
 /// The roof: it may name every floor, and what is impure.
-const ROOF: &[&str] = &["net", "runtime", "prelude", "guide", "text", "bin"];
+const ROOF: &[&str] = &["blocking", "net", "runtime", "prelude", "guide", "text", "bin"];
 
 /// What no file below the roof names, nor anything in it.
 const IMPURE: &[&str] = &[

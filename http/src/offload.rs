@@ -1,8 +1,8 @@
 //! Converts large results to JSON away from the async threads, which also answer health checks.
 
 use std::num::NonZero;
-use std::panic::resume_unwind;
-use std::sync::LazyLock;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::thread::available_parallelism;
 
 use tokio::sync::Semaphore;
@@ -27,9 +27,18 @@ pub(crate) async fn convert<T: Send + 'static>(
     }
     let permit = THREADS.acquire().await.expect("it is never closed");
     // The conversion goes on if its client leaves, so the permit goes with it.
-    let converted = spawn_blocking(move || (conversion(), permit).0).await;
-    converted.unwrap_or_else(|error| match error.try_into_panic() {
-        Ok(panic) => resume_unwind(panic),
-        Err(_) => Err(Problem::busy("the server is shutting down")),
-    })
+    let job = Arc::new(Mutex::new(Some(move || (conversion(), permit).0)));
+    let run = move || {
+        let job = job.lock().unwrap_or_else(PoisonError::into_inner).take();
+        job.map(|job| job())
+    };
+    // tokio panics if the machine starts no thread. The result may be that of a commit, so it is
+    // then converted here, unless a thread has turned up and taken the job meanwhile.
+    let converted = match catch_unwind(AssertUnwindSafe(|| spawn_blocking(run.clone()))) {
+        Ok(task) => task
+            .await
+            .unwrap_or_else(|error| error.try_into_panic().ok().map(|panic| resume_unwind(panic))),
+        Err(_) => run(),
+    };
+    converted.unwrap_or_else(|| Err(Problem::busy("the server is shutting down, or cannot start a thread")))
 }

@@ -53,8 +53,7 @@ impl Process {
     pub(crate) async fn on_backup(self: Arc<Self>, upto: Hlc, now_ms: u64) {
         let upto_s = upto.unix_millis().min(now_ms) / 1000;
         if self.backed_up_unix_s.fetch_max(upto_s, Ordering::Relaxed) < upto_s {
-            // The task is not cancelled, and saving does not panic.
-            let _ = tokio::task::spawn_blocking(move || self.save()).await;
+            crate::blocking::run(move || self.save()).await;
         }
     }
 

@@ -1,6 +1,7 @@
 //! Rows that are in no cache, on a real disk. `benches/large/run` measures how their reads overlap.
 
 use std::path::Path;
+use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -24,7 +25,11 @@ struct Note {
     text: String,
 }
 
+/// Unwinding through a function would poison it.
+static HELD: Mutex<()> = Mutex::new(());
+
 fn load(tx: &mut Evaluation<'_>, id: u64) -> Result<Note, Abort> {
+    let _held = HELD.lock();
     Note::load(tx, id)?.ok_or_else(|| {
         MISLED.fetch_add(1, Relaxed);
         Abort::Refused("no such note".into())
@@ -114,4 +119,5 @@ async fn every_kind_of_read_finds_cold_rows_and_the_directory_is_free_after_a_sh
         db.shutdown().await;
     }
     assert_eq!(MISLED.load(Relaxed), 0);
+    assert!(!HELD.is_poisoned());
 }

@@ -167,3 +167,24 @@ fn a_file_that_is_set_aside_is_still_read_after_it_has_lost_its_name() {
     }
     assert_eq!(disk.names().unwrap(), ["kept", "replaced"]);
 }
+
+#[test]
+fn a_folder_that_is_moved_is_followed_and_the_one_in_its_place_is_left_alone() {
+    let scratch = Scratch::new();
+    let [first, second] = ["first", "second"].map(|name| scratch.0.join(name));
+    let disk = FolderDisk::open(&first).unwrap();
+    let file = disk.open("a").unwrap();
+    file.write(0, b"own").unwrap();
+    file.set_aside();
+    fs::rename(&first, &second).unwrap();
+    let other = FolderDisk::open(&first).unwrap();
+    other.open("a").unwrap().write(0, b"not own").unwrap();
+
+    assert_eq!(file.len().unwrap(), 3);
+    disk.open("b").unwrap();
+    disk.rename("b", "c").unwrap();
+    disk.remove("a").and_then(|()| disk.sync()).unwrap();
+    assert_eq!(disk.names().unwrap(), ["c"]);
+    assert!(second.join("c").exists());
+    assert_eq!(other.names().unwrap(), ["a"]);
+}

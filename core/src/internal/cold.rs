@@ -3,6 +3,8 @@
 pub use crate::engine::{ColdRead, DiskJob, use_disk_threads};
 use crate::engine::{LocalReader, Page};
 use crate::query::{Query, ReadMode};
+pub use crate::store::disk::patient::{DiskClock, patient};
+pub use crate::store::disk::platform::is_out_of_descriptors;
 pub use crate::store::hurry::{Waiter, tell_of_waits};
 
 /// Like [`LocalReader::read`], but it never waits for the disk.
@@ -14,6 +16,12 @@ pub fn read_here(reader: &LocalReader, mode: ReadMode, query: &Query) -> Option<
 /// Has most reads of this disk wait.
 pub fn make_cold(disk: &crate::store::disk::SimulatedDisk) {
     disk.make_cold();
+}
+
+/// Has the disk refuse the next so many operations that need a file descriptor.
+#[cfg(feature = "planted")]
+pub fn refuse_descriptors(disk: &crate::store::disk::SimulatedDisk, times: u32) {
+    disk.refuse_descriptors(times);
 }
 
 /// Sets whether the next read meets a bad sector. Returns whether that was still to come.

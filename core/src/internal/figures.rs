@@ -18,7 +18,7 @@ pub fn of(registry: &Registry) -> Vec<Figures> {
 
 /// Notes that subscriptions to a query have begun or ended.
 pub fn add_subscribers(registry: &Registry, query: &ThunkId, change: i64) {
-    if let Some(Some(meter)) = registry.query_meter(query) {
+    if let Some((Some(meter), _)) = registry.query_meters(query) {
         meter.add_subscribers(change);
     }
 }

@@ -97,20 +97,20 @@ pub fn queried(
 }
 
 /// Runs a query function on this thread. Returns `None` if this replica cannot, and `Some(None)` if
-/// it takes too long for that or is not registered.
+/// it takes too long for that, is likely to wait for the disk, or is not registered.
 pub fn run_here<Q: QueryFn>(
     reader: &LocalReader,
     (mode, registry): (ReadMode, &Registry),
     query: &Q,
 ) -> Option<Option<Queried<Q::Output>>> {
     let id = query_id(Q::NAME);
-    let Some(meter) = registry.query_meter(&id) else {
+    let Some((meter, coldness)) = registry.query_meters(&id).filter(|(_, coldness)| !coldness.is_cold()) else {
         return Some(None);
     };
     let (run, cost) = reader.run(mode, |at, view| {
         let _timer = meter.and_then(Meter::start);
         let run = || Queried::run((&id, None), (at, view), LOCAL_COST_MAX, |db| query.run(db));
-        is_active(registry, view, None).then(run)
+        coldness.observe(|| is_active(registry, view, None).then(run))
     })?;
     if matches!(run.result, Err(Abort::TooCostly { .. })) {
         return Some(None);

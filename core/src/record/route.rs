@@ -100,6 +100,20 @@ impl Route {
         }
     }
 
+    /// Whether a transaction's thunk may touch only rows of `group`. Its home may be another.
+    pub(crate) fn stays_in(transaction: &Transaction, group: GroupId, map: &GroupMap) -> bool {
+        let Footprint { ranges, writes, .. } = &transaction.footprint;
+        let mut keys = transaction.footprint.unmarked_reads().iter().chain(writes);
+        match Self::open_in(transaction) {
+            Some(open) => open == group,
+            None => {
+                keys.all(|key| key.is_system() || map.is_shared(key) || map.owner(key) == group)
+                    && ranges.iter().all(|range| map.owners(range).iter().eq([group]))
+                    && Claim::all_in(&transaction.footprint).all(|claim| claim.group == group)
+            }
+        }
+    }
+
     /// Whether more than one group takes part.
     pub fn is_across(&self) -> bool {
         self.participants.len() > 1

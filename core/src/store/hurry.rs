@@ -4,8 +4,8 @@
 //! | mode | for | at a miss |
 //! |---|---|---|
 //! | none | the worker and flushes | waits |
-//! | [`patiently`] | readers under the state's lock | unlocks, waits, and tries again |
-//! | [`from_memory`] | callers' threads, and the reader's | gives up |
+//! | [`patiently`] | readers under the state's lock, and query functions | unlocks, waits, and tries again |
+//! | [`from_memory`] | plain reads on callers' threads, and on the reader's | gives up |
 //! | [`hurried`] | the engine's thread | gives up, and so it does if it takes long |
 //!
 //! While a read has given up, the versions report a failure on its thread alone. So nothing is kept
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use super::disk::File;
 use super::{Portion, StoreError};
 use crate::key::{Direction, Key, KeyRange};
-use crate::thunk::lookahead;
+use crate::thunk::{coldness, lookahead};
 use crate::transaction::Versioned;
 
 /// How many keys and blocks a hurried read may look at, which takes some hundred microseconds.
@@ -59,7 +59,18 @@ struct Attempts {
     loaded: VecDeque<(Load, io::Result<()>)>,
 }
 
+/// Whose thread a read is on.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Thread {
+    Own,
+    /// That of the program, see [`as_guest`].
+    Borrowed,
+    /// The same, while it waits for a load between two attempts.
+    BorrowedAndLoading,
+}
+
 thread_local! {
+    static THREAD: Cell<Thread> = const { Cell::new(Thread::Own) };
     /// The steps that are left, while this thread must not wait.
     static LEFT: Cell<Option<usize>> = const { Cell::new(None) };
     static ATTEMPTS: RefCell<Attempts> = RefCell::default();
@@ -123,15 +134,44 @@ pub(crate) fn from_memory_or_load<T>(read: impl FnOnce() -> T) -> Result<T, Opti
 /// Waits for the bytes that another thread has missed, and then lets `read` find them.
 pub(crate) fn after_loading<T>(load: Option<Box<Load>>, read: impl FnOnce() -> T) -> T {
     let _end = Finally(|| _ = forget_attempts::<()>());
-    load.into_iter().for_each(|load| load.carry_out());
+    load.into_iter().for_each(|load| _ = load.carry_out());
     read()
 }
 
 impl Load {
-    fn carry_out(mut self) {
+    /// Returns `false` if it has [given up](may_give_up_load).
+    fn carry_out(mut self) -> bool {
+        let before = THREAD.get();
+        if before == Thread::Borrowed {
+            THREAD.set(Thread::BorrowedAndLoading);
+        }
         let result = wait(&*self.file, self.offset, &mut self.bytes, self.scan);
+        let has_given_up =
+            may_give_up_load() && matches!(&result, Err(error) if error.kind() == io::ErrorKind::WouldBlock);
+        THREAD.set(before);
         ATTEMPTS.with_borrow_mut(|all| all.loaded.push_back((self, result)));
+        !has_given_up
     }
+}
+
+/// Runs `read` on a thread of the program. It waits for the disk like any other, but not for long
+/// for a file descriptor, because this may be the only thread that would free one.
+#[inline]
+pub(crate) fn as_guest<T>(read: impl FnOnce() -> T) -> T {
+    let before = THREAD.try_with(|thread| thread.replace(Thread::Borrowed));
+    let _end = Finally(|| _ = THREAD.try_with(|thread| thread.set(before.unwrap_or(Thread::Own))));
+    read()
+}
+
+/// Whether the read that is under way may fail with [`io::ErrorKind::WouldBlock`], although it was
+/// asked to wait.
+pub(super) fn may_give_up_load() -> bool {
+    THREAD.get() == Thread::BorrowedAndLoading
+}
+
+/// Whether this thread is within [`hurried`].
+pub(super) fn is_hurried() -> bool {
+    left().is_some_and(|steps| steps <= STEPS)
 }
 
 /// Repeats `read` until it has all that it needs of the disk, and waits between the attempts.
@@ -148,8 +188,13 @@ pub(crate) fn patiently<T>(mut read: impl FnMut() -> T) -> T {
 fn again<T>(read: &mut dyn FnMut() -> T) -> T {
     let _end = Finally(|| _ = forget_attempts::<()>());
     loop {
-        if let Some(load) = ATTEMPTS.with_borrow_mut(|all| all.missed.take()) {
-            load.carry_out();
+        if let Some(load) = ATTEMPTS.with_borrow_mut(|all| all.missed.take())
+            && !load.carry_out()
+        {
+            // A last attempt without any steps returns the failure of a read that has given up.
+            set_left(Some(0));
+            let _end = Finally(|| set_left(None));
+            return read();
         }
         if let Some(found) = attempt(usize::MAX, &mut *read) {
             return found;
@@ -273,6 +318,7 @@ fn wait(file: &dyn File, offset: u64, buffer: &mut [u8], scan: Option<Direction>
         _ => {}
     }
     lookahead::note_wait();
+    coldness::note_wait();
     let waiter = WAITER.with_borrow(Clone::clone);
     waiter.iter().for_each(|waiter| waiter.set_waiting(true));
     let read = file.read(offset, buffer);

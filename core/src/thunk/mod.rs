@@ -22,6 +22,7 @@ pub(crate) mod action_queue;
 pub mod arrow;
 pub(crate) mod build;
 mod builtin;
+pub(crate) mod coldness;
 mod cost;
 pub(crate) mod draws;
 mod evaluation;

@@ -13,12 +13,6 @@ pub(crate) fn catch<T>(code: impl FnOnce() -> T) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(code)).map_err(message)
 }
 
-/// Ends a user's code whose result is not wanted, because it might unwrap an error. No panic hook
-/// reports this. The program must be one that unwinds.
-pub(crate) fn stop() -> ! {
-    std::panic::resume_unwind(Box::new(()))
-}
-
 fn message(panic: Box<dyn Any + Send>) -> String {
     let panic = match panic.downcast::<String>() {
         Ok(message) => return *message,

@@ -4,16 +4,15 @@ use std::time::Duration;
 
 use plimsoll_core::internal::groups::{destination, steers_ids};
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::database::Plimsoll;
-use crate::client;
 use crate::id::TransactionId;
 use crate::key::Value;
 use crate::runtime::threads::stack::try_on_evaluation_stack;
 use crate::thunk::Thunk;
 use crate::transaction::{ThunkId, Transaction};
+use crate::{blocking, client};
 
 /// Bounds the threads that run clients' thunks up to their first key.
 static PROBES: Semaphore = Semaphore::const_new(4);
@@ -26,7 +25,7 @@ impl Plimsoll {
     ///
     /// In a cluster with groups, the id decides which group keeps the outcome. This one names the
     /// group of the call's first key, so a call within one group involves no other. To find that
-    /// key, the thunk may run here up to its first read or write. Without groups this is the same
+    /// key, the thunk may run here, where its first read or write fails. Without groups this is the same
     /// as [`next_id`](Self::next_id).
     pub fn id_for<T: Thunk>(&self, thunk: &T) -> TransactionId {
         let (registry, id) = (self.registry(), self.next_id());
@@ -52,7 +51,7 @@ impl Plimsoll {
                 try_on_evaluation_stack(&mut || found = destination(&registry, id, (&thunk, &arguments)));
                 found
             };
-            spawn_blocking(run).await.ok()?
+            blocking::try_run(run).await?
         };
         timeout(PROBE_TIMEOUT, probe)
             .await

@@ -1,12 +1,10 @@
 //! Events that reach a replica of this process from outside, and their channel.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::thread;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::mpsc::{Receiver, Sender, channel};
+use tokio::sync::mpsc::{OwnedPermit, Receiver, Sender, channel};
 
 use super::calls::{Caller, Calls, ReaderHere};
 use super::pool::SharedPool;
@@ -52,6 +50,9 @@ pub(crate) enum Event {
 pub(crate) struct ReplicaHandle {
     pub(crate) node: NodeId,
     pub(crate) inbox: Sender<Event>,
+    /// A place in the inbox for [`Event::Stop`], which must arrive even if the inbox is full. The
+    /// replicas of a process hold senders of each other's inboxes, so they would run for ever.
+    stop: Arc<Mutex<Option<OwnedPermit<Event>>>>,
     /// Calls have a small channel of their own. So frames do not wait behind calls, and a caller
     /// that calls too much is refused at once.
     pub(crate) calls: Calls,
@@ -66,14 +67,9 @@ impl ReplicaHandle {
     }
 
     /// Tells the replica to stop, and does not wait for it.
-    #[allow(clippy::disallowed_methods, reason = "the roof has threads")]
     pub(crate) fn stop(&self) {
-        // A replica whose inbox is closed has stopped.
-        if let Err(TrySendError::Full(stop)) = self.inbox.try_send(Event::Stop) {
-            // It must hear of this nevertheless: the replicas of a process hold senders of each
-            // other's inboxes, so it would run for ever.
-            let inbox = self.inbox.clone();
-            thread::spawn(move || inbox.blocking_send(stop));
+        if let Some(place) = self.stop.lock().unwrap_or_else(PoisonError::into_inner).take() {
+            place.send(Event::Stop);
         }
     }
 }
@@ -94,12 +90,13 @@ pub(crate) struct Inbox {
 /// Makes the handle of a replica, and the inbox at its other end. At most `submissions_max`
 /// transactions may wait there.
 pub(crate) fn inbox(node: NodeId, submissions_max: usize) -> (ReplicaHandle, Inbox) {
-    let (inbox, events) = channel(INBOX_MAX);
+    let (inbox, events) = channel(INBOX_MAX + 1);
     let gate = Gate::new(submissions_max);
     let (calls_in, calls) = Calls::new(node, Arc::clone(&gate));
     let reader = Arc::clone(calls_in.reader());
     let handle = ReplicaHandle {
         node,
+        stop: Arc::new(Mutex::new(inbox.clone().try_reserve_owned().ok())),
         inbox,
         calls: calls_in,
         clock: Arc::default(),

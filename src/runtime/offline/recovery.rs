@@ -13,7 +13,7 @@ use super::swap::Swap;
 use crate::replica::Identity;
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::setup::failure::OpenError;
-use crate::runtime::setup::folders::{folder_when_free, has_replica};
+use crate::runtime::setup::folders::{absolute, folder_when_free, has_replica};
 use crate::runtime::setup::storage::genesis_of;
 use crate::store::disk::Disk;
 use crate::thunk::Registry;
@@ -46,6 +46,7 @@ impl Plimsoll {
         thunks: Registry,
         confirm: impl FnOnce(&Rebuilt) -> bool,
     ) -> Result<Option<Rebuilt>, OpenError> {
+        let folder = &absolute(folder)?;
         finish(folder)?;
         let no_replica = || OpenError::NoReplica {
             folder: folder.to_owned(),

@@ -1,12 +1,12 @@
 //! Opens a database whose replicas are all in this process.
 
 use std::collections::BTreeMap;
-use std::panic::resume_unwind;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::action::Action;
+use crate::blocking;
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::error::ReadError;
 use crate::runtime::handle::shared::{DEADLINE, Shared, check_runtime};
@@ -19,9 +19,9 @@ use crate::runtime::mail::inbox::{ReplicaHandle, inbox};
 use crate::runtime::mail::transport::Channels;
 use crate::runtime::offline::migration;
 use crate::runtime::setup::failure::OpenError;
-use crate::runtime::setup::machine;
 use crate::runtime::setup::storage::{self, Opened, RUN_BYTES};
 use crate::runtime::setup::thunks::Thunks;
+use crate::runtime::setup::{folders, machine};
 use crate::runtime::threads::event_loop::EventLoop;
 use crate::runtime::threads::replica::{self, Parts};
 use crate::runtime::time::{Clocks, wall};
@@ -197,7 +197,8 @@ impl Builder {
 
     /// Keeps the database in this folder, with one folder in it for each replica. The folder is
     /// created if there is none. Without this call the database is in memory, and its data is gone
-    /// when it is closed.
+    /// when it is closed. A relative path starts at the working directory in which the database is
+    /// opened.
     pub fn folder(mut self, folder: impl Into<PathBuf>) -> Self {
         self.folder = Some(folder.into());
         self
@@ -253,7 +254,8 @@ impl Builder {
     async fn start(self) -> Result<Plimsoll, OpenError> {
         check_runtime()?;
         self.profile.validate()?;
-        let has_stored_groups = self.groups > 1 && self.folder.is_some();
+        let folder = self.folder.as_deref().map(folders::absolute).transpose()?;
+        let has_stored_groups = self.groups > 1 && folder.is_some();
         let nodes: Vec<NodeId> = (1..=self.replicas).map(NodeId::new).collect();
         let membership =
             Membership::new(Epoch::FIRST, nodes.clone(), nodes.clone()).map_err(|_| OpenError::Replicas {
@@ -264,11 +266,9 @@ impl Builder {
         machine::keep_heaps_small(budget);
         let code = Code::new(self.thunks.into_registry()?);
         let mut implied = implied_rules(&code.current(), &self.rules);
-        if let Some(folder) = self.folder.clone().filter(|_| self.groups > 1) {
-            let kept = tokio::task::spawn_blocking(move || storage::implied_in(&folder)).await;
-            implied = kept
-                .unwrap_or_else(|failed| resume_unwind(failed.into_panic()))?
-                .unwrap_or(implied);
+        if let Some(folder) = folder.clone().filter(|_| self.groups > 1) {
+            let kept = blocking::run(move || storage::implied_in(&folder)).await?;
+            implied = kept.unwrap_or(implied);
         }
         let layout = Layout::new(
             GroupMap::new(self.groups, [implied.clone(), self.rules].concat())?,
@@ -286,11 +286,10 @@ impl Builder {
         let clocks = Clocks::start();
         let mut stores = Vec::new();
         let mut genesis = storage::new_genesis(nodes.iter().copied())?;
-        let folder = self.folder;
         if let Some(folder) = folder.clone() {
             let (nodes, registry) = (nodes.clone(), Arc::clone(&registry));
 
-            let opening = tokio::task::spawn_blocking(move || {
+            let opening = blocking::run(move || {
                 migration::migrate_embedded(&folder, nodes.len(), &registry)?;
                 let (genesis, mut stores) = storage::open_all(&folder, &nodes, (&map, &implied), &registry, options)?;
                 takeover::of_all(&mut stores, &registry, Former::default())?;
@@ -299,10 +298,7 @@ impl Builder {
                 stores.iter().try_for_each(|store| store.raise_level(Level::CURRENT))?;
                 Ok::<_, OpenError>((genesis, stores))
             });
-            // The task is never cancelled, so it can only have panicked.
-            (genesis, stores) = opening
-                .await
-                .unwrap_or_else(|failed| resume_unwind(failed.into_panic()))?;
+            (genesis, stores) = opening.await?;
         }
         let made = ClusterId::new(uuid::Uuid::new_v4().as_u128());
         let cluster = stores.first().map_or(made, |store: &Opened| store.identity.cluster);

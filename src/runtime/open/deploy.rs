@@ -115,7 +115,7 @@ impl Heir {
         // From here on, this must not keep the data directory open.
         let weak = journal.downgrade();
         drop(journal);
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || code.save(&*disk)).await {
+        if let Err(error) = crate::blocking::run(move || code.save(&*disk)).await {
             tracing::warn!(%error, "cannot note this program's thunks in the data directory");
         }
         let _ = replica.inbox.send(Event::Release).await;

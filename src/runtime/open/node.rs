@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::panic::resume_unwind;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -17,6 +16,7 @@ use super::relay;
 use super::tables;
 use super::{Opening, deploy};
 use crate::action::Action;
+use crate::blocking;
 use crate::driver::{Budget, LogWriter, Policy, Shape, Worker};
 use crate::id::{ClusterId, NodeId};
 use crate::net::{self, Address, Bounds, Caller, Credentials, Endpoint};
@@ -298,7 +298,7 @@ impl NodeBuilder {
         let Caller::Node(own) = self.credentials.caller() else {
             return Err(OpenError::NotANode);
         };
-        let folder = self.folder.take().ok_or(OpenError::NoFolder)?;
+        let folder = folders::absolute(&self.folder.take().ok_or(OpenError::NoFolder)?)?;
         self.profile.validate()?;
         let stand_in = self
             .stand_in
@@ -307,7 +307,7 @@ impl NodeBuilder {
         let mut registry = self.thunks.into_registry()?;
         let program = match self.build_name.filter(|name| !name.is_empty()) {
             Some(name) => builds::hash(name.as_bytes(), 0),
-            None => blocking(machine::program).await,
+            None => blocking::run(machine::program).await,
         };
         builds::set_build(&mut registry, program);
         let code = Code::new(registry);
@@ -318,7 +318,7 @@ impl NodeBuilder {
         let endpoint = Arc::new(endpoint_when_free(&event_loop, self.listen, &self.credentials, bounds).await?);
         endpoint.limit_requests(budget.in_flight_bytes());
         let founders = Founders::new(own, self.members.as_deref(), self.peers.keys().copied())?;
-        let kept = blocking({
+        let kept = blocking::run({
             let (folder, registry) = (folder.clone(), code.current());
             let is_alone = self.peers.keys().all(|peer| *peer == own);
             move || {
@@ -436,7 +436,7 @@ impl Starting {
             save_layout(&folders::folder_when_free(&folder)?, layout.as_ref())?;
             storage::keep_genesis(&folder, &genesis)
         };
-        blocking(keep).await?;
+        blocking::run(keep).await?;
         self.start(founded, inbox).await
     }
 
@@ -457,7 +457,7 @@ impl Starting {
             ..
         } = self;
         let own = served.neighbours.own();
-        let (mut opened, heir) = blocking({
+        let (mut opened, heir) = blocking::run({
             let (folder, registry, genesis) = (self.folder.clone(), served.code.current(), genesis.clone());
             move || {
                 let mut opened =
@@ -491,6 +491,7 @@ impl Starting {
         engine.show_builds(Arc::clone(&served.code.rollout), stand_in);
         served.on_started(genesis, opened.notes.journal());
         let moving = Moving {
+            inode: group_folders::inode(&self.folder),
             folder: self.folder.clone(),
             disk: opened.disk,
             options: group_folders::share(options, opened.groups.len() + 1),
@@ -523,13 +524,6 @@ impl Starting {
         }
         Ok(())
     }
-}
-
-/// Does something on a thread that may wait.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    // The task is never cancelled, so it can only have panicked.
-    let done = tokio::task::spawn_blocking(work).await;
-    done.unwrap_or_else(|failed| resume_unwind(failed.into_panic()))
 }
 
 /// Opens an endpoint at an address that an earlier node may be about to free.

@@ -77,7 +77,9 @@ impl Served {
             return Some(JournalPage::default());
         }
         let journal = self.started.get()?.1.upgrade();
-        let reading = tokio::task::spawn_blocking(move || journal.page(above, from, RESULTS_BYTES));
-        reading.await.ok()?.ok()
+        // This must not wait on the event loop. The member asks again.
+        crate::blocking::try_run(move || journal.page(above, from, RESULTS_BYTES))
+            .await?
+            .ok()
     }
 }

@@ -3,17 +3,16 @@
 //! This runs on the event loop. A request that only the replica answers is passed on at once, with
 //! the duty to answer it, so transactions and reads need no task of their own.
 
-use std::panic::resume_unwind;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{Semaphore, oneshot};
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::serving::Served;
 use super::shares::{Client, Door, Shares};
+use crate::blocking;
 use crate::driver::{Answer, Intent, NotLetIn, Ticket};
 use crate::executor::{Changes, SnapshotError};
 use crate::id::{NodeId, TransactionId};
@@ -120,14 +119,10 @@ fn encoded(Answered { mut response, held }: Answered, speaks: Speaks) -> AnswerB
 }
 
 /// Does work on so many bytes: here if they are few, and otherwise on a thread that may wait.
-async fn by_size<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
-    if bytes <= LOOP_BYTES_MAX {
-        return Some(work());
-    }
-    match spawn_blocking(work).await {
-        Err(failed) if failed.is_panic() => resume_unwind(failed.into_panic()),
-        // It is cancelled only when the loop ends.
-        ended => ended.ok(),
+async fn by_size<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> T {
+    match bytes <= LOOP_BYTES_MAX {
+        true => work(),
+        false => blocking::run(work).await,
     }
 }
 
@@ -390,7 +385,7 @@ impl Session {
             return Ok(());
         }
         match by_size(arguments.as_bytes().len(), move || marking(&thunk, &arguments)).await {
-            Some(None | Some(Marking::Guarded)) => Ok(()),
+            None | Some(Marking::Guarded) => Ok(()),
             _ => Box::pin(check_restore(&self.caller, &self.calls)).await,
         }
     }
@@ -571,7 +566,7 @@ impl Session {
                 let (session, bytes) = (Arc::clone(self), arguments.as_bytes().len());
                 let admit = move || session.admit_dry_run(&session.served.code.current(), (id, thunk, arguments));
                 let tried = match by_size(bytes, admit).await {
-                    Some(Ok(transaction)) => {
+                    Ok(transaction) => {
                         let client = caller.client().cloned().map(Arc::new);
                         answered(calls.send(Call::DryRun {
                             mode,
@@ -580,8 +575,7 @@ impl Session {
                         }))
                         .await
                     }
-                    Some(Err(refusal)) => self.refused(refusal).into(),
-                    None => Response::Stopped.into(),
+                    Err(refusal) => self.refused(refusal).into(),
                 };
                 let found = match &tried.response {
                     Response::Tried(Ok((_, found))) => check_found(caller, found),
@@ -634,7 +628,7 @@ impl Session {
                 if let Caller::Node(_) = caller {
                     // New addresses are written to the disk.
                     let learning = Arc::clone(neighbours);
-                    let _ = spawn_blocking(move || learning.learn(theirs)).await;
+                    blocking::run(move || learning.learn(theirs)).await;
                 }
                 Response::Directory(neighbours.directory().clone()).into()
             }

@@ -1,14 +1,30 @@
 //! What every way of opening needs to know of a folder.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
+use plimsoll_core::internal::cold::is_out_of_descriptors;
+
+use super::descriptors;
 use crate::replica::Seed;
 use crate::store::StoreError;
-use crate::store::disk::FolderDisk;
+use crate::store::disk::{Disk, FolderDisk};
 
 /// How long the threads of a store may need to end after its last use.
 const CLOSING: Duration = Duration::from_secs(2);
+
+/// A path that leads to the same place after the program has changed its working directory.
+pub(crate) fn absolute(folder: &Path) -> Result<PathBuf, StoreError> {
+    if folder.is_absolute() {
+        return Ok(folder.to_owned());
+    }
+    std::path::absolute(folder).map_err(|source| StoreError::Folder {
+        folder: folder.display().to_string(),
+        action: "find its absolute path",
+        source: Arc::new(source),
+    })
+}
 
 /// Whether there is a replica in `folder`, which need not exist.
 pub(crate) fn has_replica(folder: &Path) -> bool {
@@ -20,6 +36,7 @@ pub(crate) fn has_replica(folder: &Path) -> bool {
 pub(crate) fn folder_when_free(path: impl AsRef<Path>) -> Result<FolderDisk, StoreError> {
     const STEP: Duration = Duration::from_millis(10);
     let mut left = CLOSING;
+    let mut refusals = 0_u32;
     loop {
         match FolderDisk::open(path.as_ref()) {
             Err(StoreError::InUse { is_own: true, .. }) if !left.is_zero() => {
@@ -27,7 +44,17 @@ pub(crate) fn folder_when_free(path: impl AsRef<Path>) -> Result<FolderDisk, Sto
                 std::thread::sleep(STEP);
                 left = left.saturating_sub(STEP);
             }
+            Err(StoreError::Folder { source, .. })
+                if is_out_of_descriptors(&source) && descriptors::pause(path.as_ref(), refusals + 1) =>
+            {
+                refusals += 1;
+            }
             opened => return opened,
         }
     }
+}
+
+/// The same for the stores of a replica or a group, which wait for file descriptors.
+pub(super) fn disk_when_free(folder: &Path) -> Result<Arc<dyn Disk>, StoreError> {
+    Ok(descriptors::waiting(folder_when_free(folder)?, folder))
 }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::folders::{folder_when_free, has_replica};
+use super::descriptors;
+use super::folders::{disk_when_free, has_replica};
 use crate::driver::GroupStores;
 use crate::groups::{GroupSet, Layout};
 use crate::id::{GroupId, NodeId};
@@ -15,6 +16,7 @@ use crate::replica::{DiskState, Partition, StateOptions};
 use crate::store::StoreError;
 use crate::store::disk::Disk;
 use crate::thunk::Registry;
+use plimsoll_core::internal::cold::is_out_of_descriptors;
 use plimsoll_core::internal::groups::resize_cache;
 
 /// The open folders, by group.
@@ -55,7 +57,7 @@ fn open_or_create(folder: &Path, groups: GroupSet, is_new: impl Fn(GroupId) -> b
                 reason: "it is missing, with the rows of its group".to_owned(),
             });
         }
-        Ok((group, Arc::new(folder_when_free(own)?) as Arc<dyn Disk>))
+        Ok((group, disk_when_free(&own)?))
     };
     groups.iter().map(open).collect()
 }
@@ -73,6 +75,8 @@ pub(crate) fn share(options: StateOptions, groups: usize) -> StateOptions {
 #[derive(Debug)]
 pub(crate) struct Moving {
     pub(crate) folder: PathBuf,
+    /// The [`inode`] of `folder` when the node was opened.
+    pub(crate) inode: Option<(u64, u64)>,
     /// The node's own folder, which is open.
     pub(crate) disk: Arc<dyn Disk>,
     /// For a group that moves here.
@@ -81,10 +85,51 @@ pub(crate) struct Moving {
     pub(crate) cache_bytes: usize,
 }
 
+/// The device and the inode to which a path leads. Windows needs none, since it does not move a
+/// directory in which a file is open.
+pub(crate) fn inode(path: &Path) -> Option<(u64, u64)> {
+    #[cfg(unix)]
+    {
+        use std::os::unix::fs::MetadataExt;
+        fs::metadata(path).ok().map(|found| (found.dev(), found.ino()))
+    }
+    #[cfg(not(unix))]
+    {
+        let _ = path;
+        None
+    }
+}
+
+impl Moving {
+    /// Fails if the node's folder was moved, because its path may lead to another node's by now.
+    fn folder_of(&self, group: GroupId) -> Result<PathBuf, StoreError> {
+        if inode(&self.folder) != self.inode {
+            return Err(StoreError::Folder {
+                folder: self.folder.display().to_string(),
+                action: "move a group",
+                source: Arc::new(io::Error::other(
+                    "the data directory was moved; start the node with its new path",
+                )),
+            });
+        }
+        Ok(group_folder(&self.folder, group.number()))
+    }
+}
+
+fn remove_all(folder: &Path) -> io::Result<()> {
+    let mut refusals = 0;
+    loop {
+        refusals += 1;
+        match fs::remove_dir_all(folder) {
+            Err(error) if is_out_of_descriptors(&error) && descriptors::pause(folder, refusals) => {}
+            removed => return removed,
+        }
+    }
+}
+
 impl GroupStores<DiskState> for Moving {
     fn create(&self, group: GroupId, registry: Arc<Registry>) -> Result<DiskState, StoreError> {
-        let disk = folder_when_free(group_folder(&self.folder, group.number()))?;
-        DiskState::open(Arc::new(disk), registry, self.options)
+        DiskState::open(disk_when_free(&self.folder_of(group)?)?, registry, self.options)
     }
 
     fn divide(&self, state: &mut DiskState, groups: usize) {
@@ -92,8 +137,8 @@ impl GroupStores<DiskState> for Moving {
     }
 
     fn delete(&self, group: GroupId) -> Result<(), StoreError> {
-        let own = group_folder(&self.folder, group.number());
-        match fs::remove_dir_all(&own).and_then(|()| self.disk.sync()) {
+        let own = self.folder_of(group)?;
+        match remove_all(&own).and_then(|()| self.disk.sync()) {
             Err(source) if source.kind() != ErrorKind::NotFound => Err(StoreError::Folder {
                 folder: own.display().to_string(),
                 action: "delete the directory",

@@ -11,7 +11,7 @@ use plimsoll_core::internal::groups::{load_groups, save_groups};
 use plimsoll_core::internal::healing::Opening;
 
 use super::failure::OpenError;
-use super::folders::{folder_when_free, has_replica};
+use super::folders::{disk_when_free, folder_when_free, has_replica};
 use super::group_folders::{self, GroupDisks};
 use super::inspection::check_starts;
 use super::machine;
@@ -120,7 +120,7 @@ pub(crate) fn open_all(
     let mut disks = Vec::new();
     let mut cluster = None;
     for node in nodes {
-        let disk: Arc<dyn Disk> = Arc::new(folder_when_free(folder_of(folder, *node))?);
+        let disk = disk_when_free(&folder_of(folder, *node))?;
         let opening = check_starts(&folder_of(folder, *node), &disk, nodes)?;
         cluster = cluster.or(Identity::load(&*disk)?.map(|identity| identity.cluster));
         let groups = open_groups(&folder_of(folder, *node), &disk, map, registry)?;
@@ -136,11 +136,13 @@ pub(crate) fn open_all(
     let cluster = cluster.unwrap_or_else(|| ClusterId::new(uuid::Uuid::new_v4().as_u128()));
     // Each reads its log and its versions, which takes long if they are large.
     let stores = thread::scope(|scope| {
-        let open = |(node, disk)| scope.spawn(move || open(disk, node, cluster, registry, options));
-        let opening: Vec<_> = disks.into_iter().map(open).collect();
+        let open = |(node, disk)| {
+            thread::Builder::new().spawn_scoped(scope, move || open(disk, node, cluster, registry, options))
+        };
+        let opening: Vec<_> = disks.into_iter().map(open).collect::<Result<_, _>>()?;
         let joined = opening.into_iter().map(|store| store.join());
         let stores = joined.map(|store| store.unwrap_or_else(|panic| resume_unwind(panic)));
-        stores.collect::<Result<Vec<Opened>, _>>()
+        Ok::<_, OpenError>(stores.collect::<Result<Vec<Opened>, _>>()?)
     })?;
     if let Some(other) = stores.iter().find(|store| store.identity.cluster != cluster) {
         return Err(StoreError::Foreign {
@@ -280,7 +282,7 @@ pub(crate) fn open_one(
     registry: &Arc<Registry>,
     options: StateOptions,
 ) -> Result<Opened, OpenError> {
-    let disk: Arc<dyn Disk> = Arc::new(folder_when_free(folder)?);
+    let disk = disk_when_free(folder)?;
     let opening = check_starts(folder, &disk, &genesis.first.members)?;
     let opened = match layout {
         Some(layout) => {

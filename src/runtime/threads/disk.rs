@@ -1,16 +1,18 @@
 //! The threads that wait for the disk, so that cold reads overlap and nobody else waits for them.
-//! They start when they are needed, and end after some idle seconds.
+//! They only save time: without them, the reader and the worker wait for the disk themselves.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use plimsoll_core::internal::cold::use_disk_threads;
+use plimsoll_core::internal::cold::{DiskJob, use_disk_threads};
 use plimsoll_core::internal::engine::{Input, Question, RunReader};
-use tokio::runtime::{Builder, Runtime};
 
-use super::stack::EVALUATION_STACK_BYTES;
+use super::event_loop::thread_of;
+use super::stack::{Purpose, StackPermit, check_address_space, evaluating};
 use super::worker::{AskCold, Outlets, loud};
+use crate::blocking::Threads;
 use crate::driver::{Reader, Worker};
+use crate::id::NodeId;
 use crate::replica::ReplicaState;
 use crate::runtime::mail::calls::Caller;
 
@@ -18,50 +20,60 @@ use crate::runtime::mail::calls::Caller;
 const THREADS_MAX: usize = 64;
 
 pub(super) struct DiskThreads<S> {
-    /// Only its pool of blocking threads is used.
-    runtime: Option<Runtime>,
+    readers: Arc<Threads>,
+    /// These run thunks, so they need large stacks.
+    prefetchers: Arc<Threads>,
     _reader: Arc<Reader<S, Caller>>,
 }
 
 impl<S: ReplicaState + 'static> DiskThreads<S> {
-    pub(super) fn beside(worker: &Worker<S>, name: String, may_prefetch: bool) -> std::io::Result<(Self, AskCold)> {
-        let runtime = Builder::new_current_thread()
-            .max_blocking_threads(THREADS_MAX)
-            .thread_stack_size(EVALUATION_STACK_BYTES)
-            .thread_name(name)
-            .build()?;
-        let (for_jobs, for_questions) = (runtime.handle().clone(), runtime.handle().clone());
-        use_disk_threads(worker, may_prefetch, move |job| drop(for_jobs.spawn_blocking(job)));
-        let (runtime, reader) = (Some(runtime), Arc::new(Reader::beside(worker)));
+    pub(super) fn beside(worker: &Worker<S>, node: NodeId, may_prefetch: bool) -> (Self, AskCold) {
+        let readers = Arc::new(Threads::new(THREADS_MAX, move |serve| {
+            check_address_space()?;
+            thread_of(node, "disk").spawn(serve).map(drop)
+        }));
+        let prefetchers = Arc::new(Threads::new(THREADS_MAX, move |serve| {
+            let permit = StackPermit::take(Purpose::Speed)?;
+            let started = evaluating(thread_of(node, "prefetch")).spawn(move || {
+                let _permit = permit;
+                serve();
+            });
+            started.map(drop)
+        }));
+        let (for_reads, for_prefetches) = (Arc::clone(&readers), Arc::clone(&prefetchers));
+        use_disk_threads(worker, may_prefetch, move |job| match job {
+            DiskJob::Read(job) => for_reads.spawn(job).is_ok(),
+            DiskJob::Prefetch(job) => for_prefetches.spawn(job).is_ok(),
+        });
+        let reader = Arc::new(Reader::beside(worker));
         // A reader keeps the replica's files open.
         let weak = Arc::downgrade(&reader);
+        let for_questions = Arc::clone(&readers);
         let ask = move |question, outlets| {
             let reader = Weak::clone(&weak);
-            for_questions.spawn_blocking(move || answer(&reader, question, &outlets));
+            let job = Box::new(move || answer(&reader, question, &outlets));
+            for_questions.spawn(job).unwrap_or_else(|job| job());
         };
-        Ok((
-            Self {
-                runtime,
-                _reader: reader,
-            },
-            Arc::new(ask),
-        ))
+        let threads = Self {
+            readers,
+            prefetchers,
+            _reader: reader,
+        };
+        (threads, Arc::new(ask))
     }
+}
 
+impl<S> DiskThreads<S> {
     /// Drops the jobs that wait, and waits some time for those that have begun.
-    pub(super) fn end(mut self, timeout: Duration) {
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_timeout(timeout);
-        }
+    pub(super) fn end(&self, timeout: Duration) {
+        self.readers.end(timeout);
+        self.prefetchers.end(timeout);
     }
 }
 
 impl<S> Drop for DiskThreads<S> {
-    /// A start may fail within a task, which must not wait for a runtime.
     fn drop(&mut self) {
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
-        }
+        self.end(Duration::ZERO);
     }
 }
 

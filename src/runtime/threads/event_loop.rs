@@ -12,6 +12,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
+use crate::blocking::Threads;
 use crate::id::NodeId;
 
 /// How long the loop goes on after its end, so that connections can say that they are closed.
@@ -21,6 +22,8 @@ const LINGER: Duration = Duration::from_millis(2);
 pub(crate) struct EventLoop {
     handle: Handle,
     _ends: oneshot::Sender<()>,
+    /// Keeps the threads to which the loop hands its slow work.
+    _aside: Arc<Threads>,
 }
 
 /// A thread of the replica of `node`.
@@ -35,25 +38,22 @@ impl EventLoop {
         let (ends, ended) = oneshot::channel::<()>();
         let (tell, built) = std::sync::mpsc::channel();
         // A runtime must not be dropped within another one, so it never leaves its thread.
-        thread_of(node, "protocol").spawn(move || {
-            let mut builder = Builder::new_current_thread();
-            match builder
-                .thread_name(format!("plimsoll-{node}-aside"))
-                .enable_all()
-                .build()
-            {
-                Ok(runtime) => {
-                    let _ = tell.send(Ok(runtime.handle().clone()));
-                    runtime.block_on(async {
-                        let _ = ended.await;
-                        sleep(LINGER).await;
-                    });
-                }
-                Err(error) => drop(tell.send(Err(error))),
+        thread_of(node, "protocol").spawn(move || match Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => {
+                let _ = tell.send(Ok(runtime.handle().clone()));
+                runtime.block_on(async {
+                    let _ = ended.await;
+                    sleep(LINGER).await;
+                });
             }
+            Err(error) => drop(tell.send(Err(error))),
         })?;
         let handle = built.recv().map_err(io::Error::other)??;
-        Ok(Arc::new(Self { handle, _ends: ends }))
+        Ok(Arc::new(Self {
+            handle,
+            _ends: ends,
+            _aside: Threads::shared(),
+        }))
     }
 
     /// Where the tasks of the loop are spawned.

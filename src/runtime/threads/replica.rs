@@ -23,6 +23,7 @@ use crate::runtime::mail::calls::{Caller, Relay};
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::Inbox;
 use crate::runtime::mail::transport::Transport;
+use crate::runtime::setup::descriptors::Serving;
 use crate::runtime::time::Clocks;
 use crate::store::Log;
 use crate::store::versions::Flush;
@@ -56,6 +57,16 @@ pub(crate) struct Parts<L, S, T> {
     pub(crate) is_held: bool,
 }
 
+/// Tells a replica's threads to end when it is dropped. So after a start that has failed halfway,
+/// no thread keeps the data directory locked.
+struct EndsThreads<F: FnMut()>(F);
+
+impl<F: FnMut()> Drop for EndsThreads<F> {
+    fn drop(&mut self) {
+        self.0();
+    }
+}
+
 /// Starts the replica's threads. Returns the one that ends last, or an error if the machine cannot
 /// start another thread.
 pub(crate) fn start<L, S, T>(parts: Parts<L, S, T>) -> std::io::Result<thread::JoinHandle<()>>
@@ -74,11 +85,18 @@ where
     let (writes, to_write) = mpsc::channel();
     let (work, orders) = mpsc::channel();
     let (questions, asked) = mpsc::channel();
-    let (disk_threads, cold) = DiskThreads::beside(
-        &parts.worker,
-        format!("plimsoll-{id}-disk"),
-        parts.evaluation_threads > 1,
-    )?;
+    let (disk_threads, cold) = DiskThreads::beside(&parts.worker, id, parts.evaluation_threads > 1);
+    let serving = parts.folder.clone().map(Serving::new);
+    let ending = EndsThreads({
+        let (work, questions) = (work.clone(), questions.clone());
+        let (trials, pipeline) = (Arc::clone(&parts.inbox.pool), parts.worker.pipeline());
+        move || {
+            let _ = work.send(None);
+            let _ = questions.send(None);
+            trials.end();
+            pipeline.end();
+        }
+    });
     let outlets = Outlets {
         cold,
         node: id,
@@ -134,8 +152,7 @@ where
         });
     })?;
     let seat = trials.open(parts.evaluation_threads.clamp(2, DRY_RUN_THREADS_MAX));
-    pool::start(seat, pool_reader, pool_outlets)?;
-    let ending = (work.clone(), questions.clone(), trials.clone());
+    pool::start(seat, pool_reader, pool_outlets, None)?;
     let replica = Replica {
         event_loop: Arc::clone(&parts.event_loop),
         ticker,
@@ -152,7 +169,7 @@ where
         writes,
         work,
         questions,
-        trials,
+        trials: Arc::clone(&trials),
         flushes,
         reader,
         clock,
@@ -160,17 +177,15 @@ where
         pipeline: Arc::clone(&pipeline),
         has_halted: false,
         closes: false,
+        serving,
     };
     let (tell_end, end) = mpsc::channel();
     let last = name("end").spawn(move || {
         // There is no bound if the engine has panicked.
-        let (evaluated, (work, questions, trials)) = (end.recv().ok(), ending);
+        let evaluated = end.recv().ok();
         // No thread sends to the log any more. The folder is free for another replica when no
         // thread has a file of it open.
-        let _ = work.send(None);
-        let _ = questions.send(None);
-        trials.end();
-        pipeline.end();
+        drop(ending);
         // Only a thunk may never end. Anything else would keep the data directory locked.
         while !ends(&work_thread) && pipeline.turn().is_none() {}
         let works = Some(work_thread).filter(thread::JoinHandle::is_finished);
@@ -180,6 +195,7 @@ where
         }
         trials.join(ENDING);
         disk_threads.end(ENDING);
+        drop(disk_threads);
         let others = helpers.into_iter().map(|thread| Some(thread).filter(ends));
         let threads = [Some(log_thread), works, Some(flush_thread), Some(read_thread)].into_iter().chain(others);
         for thread in threads.flatten() {

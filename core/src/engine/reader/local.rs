@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::engine::call::{Answer, Page};
 use crate::engine::quota::share::ClientShare;
-use crate::engine::state::pipeline::Pipeline;
+use crate::engine::state::pipeline::{DiskJob, Pipeline};
 use crate::engine::state::published::Published;
 use crate::engine::state::shared::Shared;
 use crate::engine::state::snapshot::Snapshot;
@@ -22,7 +22,7 @@ use crate::limits::{PAGE_BYTES_MAX, QUERY_PARTS_MAX};
 use crate::protocol::node::witness::Testimony;
 use crate::query::{Query, ReadMode};
 use crate::replica::ReplicaState;
-use crate::store::hurry::{Load, after_loading, from_memory_or_load, hurried};
+use crate::store::hurry::{Load, after_loading, as_guest, from_memory_or_load, hurried};
 use crate::thunk::View;
 use crate::thunk::unwind::catch;
 use crate::time::Hlc;
@@ -54,13 +54,13 @@ impl ColdRead {
         let Some(threads) = state.pipeline().disk_threads.get() else {
             return;
         };
-        (threads.spawn)(Box::new(move || {
+        (threads.spawn)(DiskJob::Read(Box::new(move || {
             let state = self.state.upgrade().filter(|_| is_wanted(&receiver));
             if let Some(page) = state.and_then(|state| after_loading(self.load, || state.await_slice(self.at, &query)))
             {
                 send(receiver, page);
             }
-        }));
+        })));
     }
 }
 
@@ -75,7 +75,7 @@ trait AnyState: Send + Sync {
 
     fn pipeline(&self) -> &Pipeline;
 
-    /// Shows `read` an evaluated snapshot. Returns whether all of it could be read at once.
+    /// Shows `read` an evaluated snapshot. Returns whether all of it could be read.
     fn show(&self, at: Hlc, read: &mut dyn FnMut(&dyn View)) -> bool;
 
     /// The whole answer to a query, if it is short and in memory.
@@ -92,13 +92,12 @@ impl<S: ReplicaState> AnyState for Shared<S> {
     }
 
     fn show(&self, at: Hlc, read: &mut dyn FnMut(&dyn View)) -> bool {
-        let snapshot = Snapshot::at_once(self, at);
-        snapshot.for_function();
-        // Only unwinding can stop a function at a miss without giving it an error.
-        let ended = self
-            .pipeline()
-            .unless_cold(cfg!(panic = "unwind"), || catch(|| read(&snapshot)));
-        matches!(ended, Some(Ok(()))) && snapshot.checked(()).is_ok()
+        // Once the function has begun it has to wait, so it does not begin while the state is busy.
+        if self.read_at_once().is_none() {
+            return false;
+        }
+        let snapshot = Snapshot::for_guest(self, at);
+        as_guest(|| catch(|| read(&snapshot))).is_ok() && snapshot.checked(()).is_ok()
     }
 
     fn await_slice(&self, at: Hlc, query: &Query) -> Option<Page> {

@@ -163,6 +163,11 @@ impl<S> Shared<S> {
         self.state.read().expect(WHOLE)
     }
 
+    /// The same, but it returns `None` if the worker has panicked with the state.
+    pub(crate) fn read_if_whole(&self) -> Option<RwLockReadGuard<'_, S>> {
+        self.state.read().ok()
+    }
+
     /// What `read` finds in the state. If that needs the disk, it waits without the lock, and is
     /// repeated.
     #[inline]

@@ -18,7 +18,6 @@ use crate::protocol::Refusal;
 use crate::query::{Query, Scan};
 use crate::replica::ReplicaState;
 use crate::store::{Portion, hurry};
-use crate::thunk::unwind::stop;
 use crate::thunk::{Registry, Resolve, View, restore};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Footprint, Transaction, Versioned};
@@ -33,7 +32,6 @@ pub(crate) struct Snapshot<'a, S> {
     is_ahead: bool,
     /// Whether a restore keeps it from being read.
     heeds_fence: Cell<bool>,
-    is_for_function: Cell<bool>,
     /// Why the snapshot can no longer be read.
     failure: Cell<Option<SnapshotError>>,
 }
@@ -69,6 +67,14 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
         Self::seen_by(|shared| shared.read_at_once().ok_or(SnapshotError::Failed), shared, at)
     }
 
+    /// The same for a query function on a thread of the program. It waits, because an error might
+    /// meet an `unwrap`, and poison the function's locks. It fails if the worker has panicked.
+    pub(crate) fn for_guest(shared: &'a Shared<S>, at: Hlc) -> Self {
+        let snapshot = Self::seen_by(|shared| shared.read_if_whole().ok_or(SnapshotError::Failed), shared, at);
+        snapshot.for_function();
+        snapshot
+    }
+
     fn seen_by(look: Look<'a, S>, shared: &'a Shared<S>, at: Hlc) -> Self {
         let failure = Cell::new(None);
         Self {
@@ -77,7 +83,6 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
             look,
             is_ahead: false,
             heeds_fence: Cell::new(false),
-            is_for_function: Cell::new(false),
             failure,
         }
     }
@@ -92,10 +97,9 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
         self.heeds_fence.set(is_of_data(query));
     }
 
-    /// The same for a query function, which ends at the first read that fails.
-    pub(crate) fn for_function(&self) {
+    /// The same for a query function, which gets an error from the first read that fails.
+    fn for_function(&self) {
         self.heeds_fence.set(true);
-        self.is_for_function.set(true);
     }
 
     fn state(&self, owner: &'a Shared<S>) -> Result<RwLockReadGuard<'a, S>, SnapshotError> {
@@ -175,9 +179,6 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
         }
         read().unwrap_or_else(|error| {
             self.failure.set(Some(error));
-            if self.is_for_function.get() && hurry::has_given_up() {
-                stop();
-            }
             T::default()
         })
     }

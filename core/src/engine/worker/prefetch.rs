@@ -1,8 +1,9 @@
 //! Runs records before their turn only to bring their rows into the cache, as Calvin does.
 //!
-//! Nothing else is kept of such a run. So unlike a speculation it needs no validation, pays under
-//! contention too, and may stop wherever it likes.
+//! Nothing else is kept of such a run. So unlike a speculation it needs no validation, and pays
+//! under contention too. The thunk sees real rows of one snapshot, and runs to its end.
 
+use std::cell::Cell;
 use std::sync::{Arc, Weak};
 
 use super::Worker;
@@ -11,31 +12,32 @@ use crate::engine::state::shared::Shared;
 use crate::groups::GroupMap;
 use crate::id::GroupId;
 use crate::key::{Direction, Key, KeyRange, Value};
-use crate::record::Header;
 use crate::record::marks::copy_of;
+use crate::record::{Header, Route};
 use crate::replica::ReplicaState;
 use crate::store::{History, Portion, Versions, hurry};
-use crate::thunk::unwind::{catch, stop};
+use crate::thunk::unwind::catch;
 use crate::thunk::{Level, View};
 use crate::time::Timestamp;
 use crate::transaction::Versioned;
 
 /// Gives a worker's process threads that wait for the disk. `spawn` must start a job on another
-/// thread without waiting. From now on the shell also gets
+/// thread without waiting, or else drop it and return `false`. It is called within thunks, so it
+/// must not panic. From now on the shell also gets
 /// [`Done::Cold`](crate::engine::Done::Cold).
 pub fn use_disk_threads<S: ReplicaState + 'static>(
     worker: &Worker<S>,
     may_prefetch: bool,
-    spawn: impl Fn(DiskJob) + Send + Sync + 'static,
+    spawn: impl Fn(DiskJob) -> bool + Send + Sync + 'static,
 ) {
     let shared = Arc::downgrade(&worker.shared);
     worker.shared.pipeline().disk_threads.get_or_init(|| DiskThreads {
         spawn: Box::new(spawn),
-        // Only unwinding can stop a thunk without showing it a wrong row.
+        // On an older state a thunk may panic, although it does not in its turn.
         may_prefetch: may_prefetch && cfg!(panic = "unwind"),
         prefetcher: Box::new(move || {
             let shared = Weak::clone(&shared);
-            Box::new(move || shared.upgrade().iter().for_each(prefetch))
+            DiskJob::Prefetch(Box::new(move || shared.upgrade().iter().for_each(prefetch)))
         }),
     });
 }
@@ -51,6 +53,10 @@ fn prefetch<S: ReplicaState>(root: &Arc<Shared<S>>) {
         else {
             continue;
         };
+        // This group's state lacks the rows of the others.
+        if map.is_some_and(|map| !Route::stays_in(&record.transaction, group, map)) {
+            continue;
+        }
         let header = &Header::tentative(&record.transaction);
         // A record that will not run in its turn may be one that crashes the process.
         let will_run = |state: &S| {
@@ -59,30 +65,31 @@ fn prefetch<S: ReplicaState>(root: &Arc<Shared<S>>) {
                 && executor.recall((at, header), pipeline.journal()).is_none()
         };
         if registry.foreign(&record.transaction).is_none() && own.look(will_run) {
-            let snapshot = own.read().executor().applied();
-            if snapshot < at {
+            let state = own.read();
+            let snapshot = state.executor().applied();
+            let lease = state.executor().lease(snapshot.hlc);
+            drop(state);
+            if snapshot < at && lease.is_ok() {
                 pipeline.notes().begin_ahead(upto);
-                drop(catch(|| {
-                    registry.evaluate_parsed(
-                        header,
-                        at,
-                        &Applied {
-                            own: &own,
-                            map,
-                            snapshot,
-                        },
-                    )
-                }));
+                let view = Applied {
+                    own: &own,
+                    map,
+                    snapshot,
+                    is_abandoned: Cell::new(false),
+                };
+                drop(catch(|| registry.evaluate_parsed(header, at, &view)));
             }
         }
     }
 }
 
-/// One snapshot of a group. It stops the thunk at a read that it cannot answer.
+/// One snapshot of a group. A read fails only where it would in the record's turn: beyond the
+/// group, or in a store that has failed.
 struct Applied<'a, S> {
     own: &'a Shared<S>,
     map: Option<&'a GroupMap>,
     snapshot: Timestamp,
+    is_abandoned: Cell<bool>,
 }
 
 impl<S: ReplicaState> Applied<'_, S> {
@@ -93,8 +100,13 @@ impl<S: ReplicaState> Applied<'_, S> {
         found.filter(|_| versions.failure().is_none())
     }
 
+    fn abandon<T: Default>(&self) -> T {
+        self.is_abandoned.set(true);
+        T::default()
+    }
+
     fn stored(&self, key: &Key) -> Option<Versioned> {
-        hurry::patiently(|| self.read(|versions| versions.get(key, self.snapshot))).unwrap_or_else(|| stop())
+        hurry::patiently(|| self.read(|versions| versions.get(key, self.snapshot))).unwrap_or_else(|| self.abandon())
     }
 }
 
@@ -102,7 +114,7 @@ impl<S: ReplicaState> View for Applied<'_, S> {
     fn get(&self, key: &Key) -> Option<Versioned> {
         match self.map {
             Some(map) if map.is_shared(key) => self.stored(&copy_of(self.own.id, key)),
-            Some(map) if map.owner(key) != self.own.id => stop(),
+            Some(map) if map.owner(key) != self.own.id => self.abandon(),
             _ => self.stored(key),
         }
     }
@@ -114,7 +126,7 @@ impl<S: ReplicaState> View for Applied<'_, S> {
         };
         let is_own = self.map.is_none_or(|map| map.owners(range).iter().eq([self.own.id]));
         let found = hurry::scan_patiently((&range.of_users(), portion), scan).ok();
-        found.filter(|_| is_own).unwrap_or_else(|| stop())
+        found.filter(|_| is_own).unwrap_or_else(|| self.abandon())
     }
 
     fn announce(&self, keys: &[Key]) {
@@ -124,6 +136,10 @@ impl<S: ReplicaState> View for Applied<'_, S> {
     fn catalog(&self, key: &Key) -> Option<Value> {
         let copy = (self.has_groups() && !Level::is_under(key)).then(|| copy_of(self.own.id, key));
         Some(self.stored(copy.as_ref().unwrap_or(key))?.value)
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.is_abandoned.get()
     }
 
     fn has_groups(&self) -> bool {

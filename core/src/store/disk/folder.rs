@@ -11,9 +11,10 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard, Weak};
 
+use super::directory::Directory;
 use super::platform::{
-    create_private, free_bytes, is_exposed, is_in_memory, make_private, open_files_max, read_at, read_cached,
-    sync_folder, write_at,
+    create_private, is_exposed, is_in_memory, is_out_of_descriptors, make_private, open_files_max, read_at,
+    read_cached, write_at,
 };
 use super::{Disk, File, LOCK, check_name};
 use crate::names::tracing;
@@ -22,12 +23,20 @@ use crate::store::StoreError;
 /// A folder that only this process has open, as long as this handle or one of its files exists.
 #[derive(Clone, Debug)]
 pub struct FolderDisk {
+    /// Only for messages.
     path: PathBuf,
-    is_in_memory: bool,
-    /// The locked file. The lock ends with its last handle, or with the process.
-    lock: Arc<fs::File>,
+    folder: Arc<Folder>,
     /// The handles that were given out.
     handles: Arc<Mutex<Vec<Weak<FolderFile>>>>,
+}
+
+/// What a disk shares with its files.
+#[derive(Debug)]
+struct Folder {
+    directory: Directory,
+    is_in_memory: bool,
+    /// The locked file. The lock ends when it is closed, or with the process.
+    _lock: fs::File,
 }
 
 impl FolderDisk {
@@ -55,7 +64,8 @@ impl FolderDisk {
             return Err(failed("open it")(source));
         }
         create(&path).map_err(failed("create the directory"))?;
-        let lock = options().create(true).open(path.join(LOCK));
+        let directory = Directory::open(&path).map_err(failed("open the directory"))?;
+        let lock = directory.file(LOCK, true);
         let lock = lock.map_err(failed("create the lock file"))?;
         match lock.try_lock() {
             Ok(()) => {}
@@ -74,10 +84,14 @@ impl FolderDisk {
         // This number is for a process that finds the folder locked. On a full disk the lock works
         // without it.
         let _ = write_at(&lock, &std::process::id().to_le_bytes(), 0);
+        let folder = Arc::new(Folder {
+            directory,
+            is_in_memory: is_in_memory(&lock),
+            _lock: lock,
+        });
         Ok(Self {
-            is_in_memory: is_in_memory(&path),
             path,
-            lock: Arc::new(lock),
+            folder,
             handles: Arc::default(),
         })
     }
@@ -91,31 +105,19 @@ impl FolderDisk {
         make_private(path)
     }
 
-    fn file(&self, name: &str) -> io::Result<PathBuf> {
+    /// Prepares for a file to lose its name. Its handles stay open from now on, because they could
+    /// not open it again.
+    fn pin(&self, name: &str) -> io::Result<()> {
         check_name(name)?;
-        Ok(self.path.join(name))
-    }
-
-    /// The path of a file that is about to lose its name. Its handles stay open from now on,
-    /// because they could not open it again.
-    fn leaving(&self, name: &str) -> io::Result<PathBuf> {
-        let path = self.file(name)?;
         let handles: Vec<_> = self.handles().iter().filter_map(Weak::upgrade).collect();
-        let mut of_file = handles.iter().filter(|handle| handle.path == path);
-        of_file.try_for_each(|handle| handle.pin())?;
-        Ok(path)
+        let mut of_file = handles.iter().filter(|handle| handle.name == name);
+        of_file.try_for_each(|handle| handle.pin())
     }
 
     fn handles(&self) -> MutexGuard<'_, Vec<Weak<FolderFile>>> {
         // Each change is one step, so the list is whole even if a thread has panicked.
         self.handles.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-fn options() -> fs::OpenOptions {
-    let mut options = fs::File::options();
-    options.read(true).write(true).truncate(false);
-    options
 }
 
 /// Whether this process has locked the folder.
@@ -169,27 +171,32 @@ fn create(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => {}
         created => created?,
     }
-    sync_folder(above)
+    let synced = Directory::open(above).and_then(|above| above.sync());
+    if synced.as_ref().is_err_and(is_out_of_descriptors) {
+        // The next attempt would take the name for durable.
+        let _ = fs::remove_dir(path);
+    }
+    synced
 }
 
 impl Disk for FolderDisk {
     fn free_bytes(&self) -> Option<u64> {
-        free_bytes(&self.path)
+        self.folder.directory.free_bytes()
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn File>> {
-        let path = self.file(name)?;
-        let file = Some(options().create(true).open(&path)?);
-        let handle = Arc::new(FolderFile {
-            path,
-            is_in_memory: self.is_in_memory,
+        check_name(name)?;
+        let file = Some(with_descriptor(|| self.folder.directory.file(name, true))?);
+        let handle = Arc::new_cyclic(|own| FolderFile {
+            own: Weak::clone(own),
+            name: name.to_owned(),
+            folder: Arc::clone(&self.folder),
             descriptor: RwLock::new(Descriptor {
                 file,
                 is_pinned: false,
                 spare: None,
             }),
             reads: AtomicU64::new(0),
-            _lock: Arc::clone(&self.lock),
         });
         let mut handles = self.handles();
         handles.retain(|handle| handle.strong_count() > 0);
@@ -198,31 +205,26 @@ impl Disk for FolderDisk {
     }
 
     fn names(&self) -> io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        for entry in fs::read_dir(&self.path)? {
-            let entry = entry?;
-            // A file with another name, or a folder, was not created by a store.
-            if let Ok(name) = entry.file_name().into_string()
-                && check_name(&name).is_ok()
-                && entry.file_type()?.is_file()
-            {
-                names.push(name);
-            }
-        }
+        let mut names = with_descriptor(|| self.folder.directory.files())?;
+        // A file with another name was not created by a store.
+        names.retain(|name| check_name(name).is_ok());
         names.sort_unstable();
         Ok(names)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        fs::rename(self.leaving(from)?, self.leaving(to)?)
+        self.pin(from)?;
+        self.pin(to)?;
+        self.folder.directory.rename(from, to)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        fs::remove_file(self.leaving(name)?)
+        self.pin(name)?;
+        self.folder.directory.remove(name)
     }
 
     fn sync(&self) -> io::Result<()> {
-        sync_folder(&self.path)
+        self.folder.directory.sync()
     }
 
     fn path(&self) -> String {
@@ -232,19 +234,19 @@ impl Disk for FolderDisk {
 
 #[derive(Debug)]
 struct FolderFile {
-    path: PathBuf,
-    is_in_memory: bool,
+    own: Weak<Self>,
+    name: String,
+    /// No other process opens the folder while this file is open.
+    folder: Arc<Folder>,
     descriptor: RwLock<Descriptor>,
     reads: AtomicU64,
-    /// No other process opens the folder while this file is open.
-    _lock: Arc<fs::File>,
 }
 
 #[derive(Debug)]
 struct Descriptor {
     /// None while the file is [set aside](File::set_aside).
     file: Option<fs::File>,
-    /// Whether the path may no longer lead to the file.
+    /// Whether the name may no longer lead to the file.
     is_pinned: bool,
     /// Set while the file is open again only because it is being read.
     spare: Option<SpareDescriptor>,
@@ -270,13 +272,47 @@ impl Drop for SpareDescriptor {
     }
 }
 
+/// The files of the process that have taken a spare descriptor.
+fn spare_holders() -> MutexGuard<'static, Vec<Weak<FolderFile>>> {
+    static HOLDERS: Mutex<Vec<Weak<FolderFile>>> = Mutex::new(Vec::new());
+    HOLDERS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Does something that needs a descriptor. If there is none, it closes the spare ones first.
+fn with_descriptor<T>(open: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    match open() {
+        Err(error) if is_out_of_descriptors(&error) => {
+            let mut holders = std::mem::take(&mut *spare_holders());
+            holders.retain(|file| file.upgrade().is_some_and(|file| !file.close_spare()));
+            spare_holders().append(&mut holders);
+            open()
+        }
+        result => result,
+    }
+}
+
 impl FolderFile {
+    fn open_again(&self) -> io::Result<fs::File> {
+        with_descriptor(|| self.folder.directory.file(&self.name, false))
+    }
+
+    /// Closes the file if only its reads keep it open. Returns `false` if it is in use.
+    fn close_spare(&self) -> bool {
+        let Ok(mut descriptor) = self.descriptor.try_write() else {
+            return false;
+        };
+        if !descriptor.is_pinned && descriptor.spare.take().is_some() {
+            descriptor.file = None;
+        }
+        true
+    }
+
     /// Does something with the file, which is opened for it if it is set aside. It keeps its name
     /// meanwhile.
     fn with<T>(&self, act: impl FnOnce(&fs::File) -> io::Result<T>) -> io::Result<T> {
         match &self.descriptor.read().unwrap_or_else(PoisonError::into_inner).file {
             Some(file) => act(file),
-            None => act(&options().open(&self.path)?),
+            None => act(&self.open_again()?),
         }
     }
 
@@ -287,9 +323,12 @@ impl FolderFile {
             && let Ok(mut descriptor) = self.descriptor.try_write()
             && descriptor.file.is_none()
             && let Some(spare) = SpareDescriptor::take()
-            && let Ok(file) = options().open(&self.path)
+            && let Ok(file) = self.folder.directory.file(&self.name, false)
         {
             (descriptor.file, descriptor.spare) = (Some(file), Some(spare));
+            let mut holders = spare_holders();
+            holders.retain(|file| file.strong_count() > 0 && !file.ptr_eq(&self.own));
+            holders.push(Weak::clone(&self.own));
         }
     }
 
@@ -297,7 +336,7 @@ impl FolderFile {
     fn pin(&self) -> io::Result<()> {
         let mut descriptor = self.descriptor();
         if descriptor.file.is_none() {
-            descriptor.file = Some(options().open(&self.path)?);
+            descriptor.file = Some(self.open_again()?);
         }
         descriptor.is_pinned = true;
         Ok(())
@@ -324,10 +363,9 @@ impl File for FolderFile {
 
     fn read_at_once(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         self.note_read();
-        self.with(|file| match self.is_in_memory {
+        self.with(|file| match self.folder.is_in_memory {
             true => read_at(file, buffer, offset),
-            false if read_cached(file, buffer, offset) => Ok(()),
-            false => Err(io::ErrorKind::WouldBlock.into()),
+            false => read_cached(file, buffer, offset),
         })
     }
 

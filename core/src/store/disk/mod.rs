@@ -6,12 +6,15 @@
 //! machine only after the file was [synced](File::sync). Until then any part of them may survive.
 //! `docs/internals/storage.md` says what is assumed.
 
+mod directory;
 mod folder;
-mod platform;
+pub(crate) mod patient;
+pub(crate) mod platform;
 mod simulated;
 pub(crate) mod stray;
 pub(crate) mod untouched;
 mod verified;
+mod warmth;
 
 pub use folder::FolderDisk;
 pub use simulated::{Crash, Fault, FaultRates, SECTOR_BYTES, SimulatedDisk};

@@ -1,38 +1,64 @@
 //! What differs among operating systems for a [`FolderDisk`](super::FolderDisk).
 
+use std::io;
+
 pub(super) use cached::{is_in_memory, read_cached};
-pub(super) use imp::{
-    create_private, free_bytes, is_exposed, make_private, open_files_max, read_at, sync_folder, write_at,
-};
+pub(super) use imp::{create_private, is_exposed, make_private, open_files_max, read_at, write_at};
+
+/// What the system answers if the process has no descriptor left, or the machine has none: `EMFILE`
+/// and `ENFILE`, or `ERROR_TOO_MANY_OPEN_FILES`.
+pub(super) const NO_DESCRIPTOR: &[i32] = if cfg!(windows) { &[4] } else { &[24, 23] };
+
+/// Whether an operation has failed for lack of a file descriptor.
+pub fn is_out_of_descriptors(error: &io::Error) -> bool {
+    error.raw_os_error().is_some_and(|code| NO_DESCRIPTOR.contains(&code))
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the system does not tell whether the read would wait")]
+struct Untold;
+
+fn untold() -> io::Error {
+    io::Error::new(io::ErrorKind::WouldBlock, Untold)
+}
+
+/// Whether a read was refused only because nobody knows if its bytes are cached.
+pub(super) fn is_untold(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|inner| inner.is::<Untold>())
+}
 
 #[cfg(target_os = "linux")]
 mod cached {
-    use std::path::Path;
     use std::{fs, io};
 
-    use rustix::io::{ReadWriteFlags, preadv2};
+    use rustix::io::{Errno, ReadWriteFlags, preadv2};
 
-    /// Returns whether the page cache had all the bytes. The read that follows otherwise reports
-    /// any error.
-    pub(in super::super) fn read_cached(file: &fs::File, buffer: &mut [u8], offset: u64) -> bool {
-        preadv2(file, &mut [io::IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT) == Ok(buffer.len())
+    /// Fails with [`io::ErrorKind::WouldBlock`] unless the page cache has all the bytes. The read
+    /// that follows then reports any other error.
+    pub(in super::super) fn read_cached(file: &fs::File, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        match preadv2(file, &mut [io::IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT) {
+            Ok(bytes) if bytes == buffer.len() => Ok(()),
+            // The answers of overlayfs and FUSE, of old kernels, and of sandboxes.
+            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL | Errno::PERM) => Err(super::untold()),
+            _ => Err(io::ErrorKind::WouldBlock.into()),
+        }
     }
 
-    /// Whether the directory is on tmpfs, which refuses such reads although it never waits.
-    pub(in super::super) fn is_in_memory(path: &Path) -> bool {
+    /// Whether the file is on tmpfs, which refuses such reads although it never waits.
+    pub(in super::super) fn is_in_memory(file: &fs::File) -> bool {
         const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
-        rustix::fs::statfs(path).is_ok_and(|found| found.f_type == TMPFS_MAGIC)
+        rustix::fs::fstatfs(file).is_ok_and(|found| found.f_type == TMPFS_MAGIC)
     }
 }
 
-/// Other systems do not tell what they have cached, so every read may have to wait.
+/// Other systems do not tell what they have cached.
 #[cfg(not(target_os = "linux"))]
 mod cached {
-    pub(in super::super) fn read_cached(_: &std::fs::File, _: &mut [u8], _: u64) -> bool {
-        false
+    pub(in super::super) fn read_cached(_: &std::fs::File, _: &mut [u8], _: u64) -> std::io::Result<()> {
+        Err(super::untold())
     }
 
-    pub(in super::super) fn is_in_memory(_: &std::path::Path) -> bool {
+    pub(in super::super) fn is_in_memory(_: &std::fs::File) -> bool {
         false
     }
 }
@@ -66,27 +92,17 @@ mod imp {
         fs::set_permissions(path, fs::Permissions::from_mode(OF_THE_OWNER))
     }
 
-    pub(in super::super) fn sync_folder(path: &Path) -> io::Result<()> {
-        fs::File::open(path)?.sync_all()
-    }
-
     pub(in super::super) fn open_files_max() -> u64 {
         rustix::process::getrlimit(rustix::process::Resource::Nofile)
             .current
             .unwrap_or(u64::MAX)
-    }
-
-    pub(in super::super) fn free_bytes(path: &Path) -> Option<u64> {
-        let found = rustix::fs::statvfs(path).ok()?;
-        // Some file systems report no size at all.
-        (found.f_blocks > 0).then(|| found.f_bavail.saturating_mul(found.f_frsize))
     }
 }
 
 /// A folder inherits the access rights of the one above it, and they are not checked.
 #[cfg(windows)]
 mod imp {
-    use std::os::windows::fs::{FileExt, OpenOptionsExt};
+    use std::os::windows::fs::FileExt;
     use std::path::Path;
     use std::{fs, io};
 
@@ -127,25 +143,11 @@ mod imp {
         1 << 16
     }
 
-    pub(in super::super) fn free_bytes(_: &Path) -> Option<u64> {
-        None
-    }
-
     pub(in super::super) fn is_exposed(_: &Path) -> io::Result<bool> {
         Ok(false)
     }
 
     pub(in super::super) fn make_private(_: &Path) -> io::Result<()> {
         Ok(())
-    }
-
-    pub(in super::super) fn sync_folder(path: &Path) -> io::Result<()> {
-        /// `FILE_FLAG_BACKUP_SEMANTICS`, without which a folder cannot be opened.
-        const OF_A_FOLDER: u32 = 0x0200_0000;
-        fs::File::options()
-            .write(true)
-            .custom_flags(OF_A_FOLDER)
-            .open(path)?
-            .sync_all()
     }
 }

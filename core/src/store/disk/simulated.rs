@@ -21,6 +21,7 @@ pub use medium::Crash;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use self::medium::{FileId, Medium, stopped};
@@ -219,6 +220,7 @@ impl Disk for SimulatedDisk {
     fn open(&self, name: &str) -> io::Result<Arc<dyn File>> {
         check_name(name)?;
         let mut medium = self.handle.live()?;
+        medium.take_descriptor()?;
         let id = match medium.named(name) {
             Some(id) => id,
             None => medium.create(name)?,
@@ -226,11 +228,14 @@ impl Disk for SimulatedDisk {
         Ok(Arc::new(SimulatedFile {
             handle: self.handle.clone(),
             id,
+            is_set_aside: AtomicBool::new(false),
         }))
     }
 
     fn names(&self) -> io::Result<Vec<String>> {
-        Ok(self.handle.live()?.names())
+        let mut medium = self.handle.live()?;
+        medium.take_descriptor()?;
+        Ok(medium.names())
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -269,6 +274,18 @@ fn missing(name: &str) -> io::Error {
 struct SimulatedFile {
     handle: Handle,
     id: FileId,
+    is_set_aside: AtomicBool,
+}
+
+impl SimulatedFile {
+    /// The medium, for a read. A file that is set aside has to be opened for it.
+    fn opened(&self) -> io::Result<MutexGuard<'_, Medium>> {
+        let mut medium = self.handle.live()?;
+        if self.is_set_aside.load(Ordering::Relaxed) {
+            medium.take_descriptor()?;
+        }
+        Ok(medium)
+    }
 }
 
 impl File for SimulatedFile {
@@ -281,11 +298,15 @@ impl File for SimulatedFile {
     }
 
     fn read(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        self.handle.live()?.read(self.id, offset, buffer)
+        self.opened()?.read(self.id, offset, buffer)
     }
 
     fn read_at_once(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        self.handle.live()?.read_at_once(self.id, offset, buffer)
+        self.opened()?.read_at_once(self.id, offset, buffer)
+    }
+
+    fn set_aside(&self) {
+        self.is_set_aside.store(true, Ordering::Relaxed);
     }
 
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
@@ -301,6 +322,11 @@ impl SimulatedDisk {
     /// From now on most reads would have to wait.
     pub(crate) fn make_cold(&self) {
         self.handle.medium().is_cold = true;
+    }
+
+    /// Refuses the next so many operations that need a file descriptor.
+    pub(crate) fn refuse_descriptors(&self, times: u32) {
+        self.handle.medium().descriptors_refused = times;
     }
 
     /// Sets whether the next read meets a bad sector. Returns whether that was still to come.

@@ -8,7 +8,7 @@ use crate::key::{Direction, Key, KeyRange, Value};
 use crate::record::Rules;
 use crate::thunk::access::Access;
 use crate::thunk::invocation::Invocation;
-use crate::thunk::unwind::{catch, stop};
+use crate::thunk::unwind::catch;
 use crate::thunk::view::{Portion, View};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Footprint, ThunkId, Versioned};
@@ -62,38 +62,92 @@ impl Registry {
             run: None,
             is_marked: false,
         };
+        // No key is allowed, so the first access returns an error. A thunk may unwrap that.
         if cfg!(panic = "unwind") {
-            self.run_code(code, &invocation, Access::Noted(Footprint::new()), &probe);
+            self.run_code(code, &invocation, Access::Within(&[], None), &probe);
         }
         probe.0.into_inner().map(Destination::Touched)
     }
 }
 
-/// Stops a thunk at its first access.
+/// Notes the first key that a thunk touches.
 #[derive(Default)]
 struct Probe(OnceCell<Key>);
 
 impl Probe {
-    fn stop(&self, key: &Key) -> ! {
+    fn note<T: Default>(&self, key: &Key) -> T {
         self.0.get_or_init(|| key.clone());
-        stop()
+        T::default()
     }
 }
 
 impl View for Probe {
     fn get(&self, key: &Key) -> Option<Versioned> {
-        self.stop(key)
+        self.note(key)
     }
 
     fn scan(&self, range: &KeyRange, _: Portion, _: Direction) -> Vec<(Key, Versioned)> {
-        self.stop(range.start())
+        self.note(range.start())
     }
 
     fn owner(&self, key: &Key) -> Option<GroupId> {
-        self.stop(key)
+        self.note(key)
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.0.get().is_some()
     }
 
     fn catalog(&self, _: &Key) -> Option<Value> {
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+
+    use serde::{Deserialize, Serialize};
+
+    use super::*;
+    use crate::codec::encode_value;
+    use crate::thunk::{Evaluation, Thunk};
+    use crate::transaction::Abort;
+
+    /// How many accesses have succeeded.
+    static ACCESSES: Mutex<u32> = Mutex::new(0);
+
+    #[derive(Serialize, Deserialize)]
+    struct Locking {
+        writes_first: bool,
+    }
+
+    impl Thunk for Locking {
+        const NAME: &'static str = "locking";
+        const VERSION: u32 = 1;
+        const FINDS_KEYS: bool = true;
+        type Output = ();
+
+        fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
+            let mut accesses = ACCESSES.lock().unwrap();
+            match self.writes_first {
+                true => evaluation.put_as(&"first".into(), &1_u8)?,
+                false => drop(evaluation.get_as::<u8>(&"first".into())?),
+            }
+            *accesses += 1;
+            evaluation.put_as(&"second".into(), &1_u8)
+        }
+    }
+
+    #[test]
+    fn a_thunk_ends_at_its_first_key_without_poisoning_its_locks() {
+        let mut registry = Registry::default();
+        registry.register::<Locking>().unwrap();
+        for writes_first in [false, true] {
+            let arguments = encode_value(&Locking { writes_first }).unwrap();
+            let found = registry.destination(TransactionId::from_u128(1), (&ThunkId::of::<Locking>(), &arguments));
+            assert!(matches!(found, Some(Destination::Touched(key)) if key == Key::from("first")));
+            assert_eq!(*ACCESSES.lock().unwrap(), 0);
+        }
     }
 }

@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use super::{Code, RESERVED_PREFIX, Registry};
+use crate::thunk::coldness::Coldness;
 use crate::thunk::cost::Effects;
 use crate::thunk::meter::{Clock, Figures, Meter};
 use crate::transaction::ThunkId;
@@ -15,13 +16,16 @@ pub(in crate::thunk) struct Function {
     code: Arc<dyn Code>,
     /// `None` for Plimsoll's own thunks, and in a registry without a clock.
     pub(super) meter: Option<Arc<Meter>>,
+    /// Only queries use it.
+    pub(super) coldness: Arc<Coldness>,
 }
 
 impl Function {
     pub(super) fn new(id: &ThunkId, is_query: bool, code: Arc<dyn Code>, clock: Option<Clock>) -> Self {
         let clock = clock.filter(|_| !id.name.starts_with(RESERVED_PREFIX));
         let meter = clock.map(|clock| Arc::new(Meter::new(id.clone(), is_query, clock)));
-        Self { code, meter }
+        let coldness = Arc::default();
+        Self { code, meter, coldness }
     }
 }
 
@@ -48,9 +52,10 @@ impl Registry {
         all.filter_map(|function| function.meter.as_ref()?.figures()).collect()
     }
 
-    /// `None` if there is no such query, and `Some(None)` if it has no meter.
-    pub(crate) fn query_meter(&self, id: &ThunkId) -> Option<Option<&Meter>> {
-        Some(self.queries.get(id)?.meter.as_deref())
+    /// What is measured of a query; `None` if there is no such query.
+    pub(crate) fn query_meters(&self, id: &ThunkId) -> Option<(Option<&Meter>, &Coldness)> {
+        let query = self.queries.get(id)?;
+        Some((query.meter.as_deref(), &query.coldness))
     }
 
     /// Counts a speculative run, now that its effects are used.

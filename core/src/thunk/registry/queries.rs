@@ -49,7 +49,9 @@ impl Registry {
         let code = self.queries.get(&call.thunk)?;
         let run = |evaluation: &mut Evaluation<'_>| code.evaluate(&call.arguments, evaluation);
         let _timer = code.meter.as_deref().and_then(Meter::start);
-        let (run, cost) = Queried::run((&call.thunk, self.build), snapshot, QUERY_COST_MAX, run);
+        let (run, cost) = code
+            .coldness
+            .observe(|| Queried::run((&call.thunk, self.build), snapshot, QUERY_COST_MAX, run));
         if let Some(meter) = code.meter.as_ref().filter(|_| !snapshot.1.is_abandoned()) {
             meter.count(run.result.as_ref().err(), cost);
         }

@@ -253,8 +253,13 @@ impl Rebuild {
         genesis: &Genesis,
         is_embedded: bool,
     ) -> Result<Rebuilt, OpenError> {
+        let absolute =
+            |paths: &[PathBuf]| Result::<Vec<_>, _>::from_iter(paths.iter().map(|path| folders::absolute(path)));
+        let folders = &absolute(folders)?;
+        let outer = &absolute(outer)?;
         outer.iter().try_for_each(|folder| files::check_empty(folder))?;
-        let (registry, sources) = (Arc::new(self.thunks.into_registry()?), Sources::open(&self.sources)?);
+        let registry = Arc::new(self.thunks.into_registry()?);
+        let sources = Sources::open(&absolute(&self.sources)?)?;
         let layout = layout_for(&sources, &genesis.first.members, is_embedded)?;
         // Opening makes an empty folder private, which it would not do with files in it.
         outer

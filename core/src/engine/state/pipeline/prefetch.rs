@@ -18,15 +18,20 @@ use crate::time::Hlc;
 const RECORDS_PER_WAIT: u32 = 128;
 
 /// No further prefetcher is called while so many need a processor, or so many threads are taken.
-/// The shell's other threads are left to reads.
 const RUNNING_MAX: usize = 2;
 const PREFETCHERS_MAX: usize = 48;
 
-/// Work for a thread that may wait for the disk, and whose stack is fit for thunks.
-pub type DiskJob = Box<dyn FnOnce() + Send>;
+/// Work for a thread that may wait for the disk. It only saves time, so it may be dropped.
+pub enum DiskJob {
+    /// A read for a caller, who otherwise asks the node.
+    Read(Box<dyn FnOnce() + Send>),
+    /// It runs thunks, so it needs a stack that is fit for them.
+    Prefetch(Box<dyn FnOnce() + Send>),
+}
 
 pub(crate) struct DiskThreads {
-    pub(crate) spawn: Box<dyn Fn(DiskJob) + Send + Sync>,
+    /// Returns `false` if it has dropped the job, for lack of a thread.
+    pub(crate) spawn: Box<dyn Fn(DiskJob) -> bool + Send + Sync>,
     pub(crate) may_prefetch: bool,
     /// Makes the job of a prefetcher.
     pub(crate) prefetcher: Box<dyn Fn() -> DiskJob + Send + Sync>,
@@ -107,7 +112,15 @@ impl Pipeline {
         let more = PREFETCHERS_MAX.min(*waiting + RUNNING_MAX).saturating_sub(*called);
         *called += more;
         drop(line);
-        (0..more).for_each(|_| (threads.spawn)((threads.prefetcher)()));
+        let started = (0..more)
+            .take_while(|_| (threads.spawn)((threads.prefetcher)()))
+            .count();
+        if started < more {
+            let mut line = self.line();
+            line.prefetch.called -= more - started;
+            // Only the next wait for the disk tries again.
+            line.prefetch.records = 0;
+        }
     }
 }
 

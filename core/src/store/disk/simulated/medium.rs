@@ -8,6 +8,7 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 
 use super::content::{Draw, FileState, SECTOR_BYTES};
 use super::fault::{Fault, FaultRates, Target};
+use crate::store::disk::platform::NO_DESCRIPTOR;
 
 /// What happens to unsynced writes when the machine stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +77,8 @@ pub(super) struct Medium {
     pub(super) tells_space: bool,
     pub(super) is_cold: bool,
     pub(super) is_next_read_spoilt: bool,
+    /// How many more requests for a file descriptor are refused.
+    pub(super) descriptors_refused: u32,
     pub(super) rates: FaultRates,
     /// Faults for the next operation of their kind, in this order.
     pub(super) next_faults: Vec<Fault>,
@@ -93,6 +96,7 @@ impl Medium {
             is_stopped: false,
             is_cold: false,
             is_next_read_spoilt: false,
+            descriptors_refused: 0,
             files: BTreeMap::new(),
             names: BTreeMap::new(),
             durable_names: BTreeMap::new(),
@@ -123,6 +127,7 @@ impl Medium {
             planned_faults: self.planned_faults.clone(),
             happened: self.happened.clone(),
             recorded: None,
+            descriptors_refused: 0,
             ..*self
         }
     }
@@ -335,6 +340,16 @@ impl Medium {
 
     // Faults.
 
+    /// Fails while the process has no file descriptor left.
+    pub(super) fn take_descriptor(&mut self) -> io::Result<()> {
+        let Some(left) = self.descriptors_refused.checked_sub(1) else {
+            return Ok(());
+        };
+        self.descriptors_refused = left;
+        self.happens("no descriptor", 1);
+        Err(io::Error::from_raw_os_error(NO_DESCRIPTOR[0]))
+    }
+
     /// The fault of this operation, if it has one.
     fn meets(&mut self, target: Target) -> Option<Fault> {
         if target != Target::Read
@@ -405,6 +420,7 @@ impl Medium {
         let named: Vec<FileId> = self.names.values().copied().collect();
         self.files.retain(|id, _| named.contains(id));
         self.starts += 1;
+        self.descriptors_refused = 0;
         self.is_stopped = false;
         self.stop_at = None;
     }

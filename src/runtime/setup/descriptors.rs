@@ -1,0 +1,84 @@
+//! How long an operation on a data directory waits for a file descriptor.
+//!
+//! While a replica serves, it waits for as long as the shortage lasts. Opening and closing give up
+//! soon, because the program waits for them, and may be the one that holds the descriptors.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use plimsoll_core::internal::cold::{DiskClock, patient};
+
+use crate::runtime::time::Clocks;
+use crate::store::disk::{Disk, FolderDisk};
+use crate::time::Monotonic;
+
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// Two seconds of pauses.
+const REFUSALS_MAX: u32 = 100;
+
+/// The data directories of the replicas that serve.
+fn serving() -> MutexGuard<'static, Vec<PathBuf>> {
+    static SERVING: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
+    SERVING.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// While this exists, operations in a replica's data directory and those below it never give up.
+pub(crate) struct Serving(PathBuf);
+
+impl Serving {
+    pub(crate) fn new(folder: PathBuf) -> Self {
+        serving().push(folder.clone());
+        Self(folder)
+    }
+}
+
+impl Drop for Serving {
+    fn drop(&mut self) {
+        let mut serving = serving();
+        if let Some(index) = serving.iter().position(|folder| *folder == self.0) {
+            serving.swap_remove(index);
+        }
+    }
+}
+
+/// Waits a moment after an operation in `folder` has been refused a descriptor so many times.
+/// Returns `false` if the operation should fail instead.
+pub(super) fn pause(folder: &Path, refusals: u32) -> bool {
+    if refusals > REFUSALS_MAX && !serving().iter().any(|replica| folder.starts_with(replica)) {
+        return false;
+    }
+    if refusals == REFUSALS_MAX {
+        let folder = folder.display();
+        tracing::warn!(%folder, "waiting for a file descriptor; close files or connections, or raise `ulimit -n`");
+    }
+    #[allow(clippy::disallowed_methods, reason = "a thread that uses the disk may wait")]
+    std::thread::sleep(PAUSE);
+    true
+}
+
+/// The disk of a replica or a group in `folder`.
+pub(super) fn waiting(disk: FolderDisk, folder: &Path) -> Arc<dyn Disk> {
+    let clock = FolderClock {
+        folder: folder.to_owned(),
+        clocks: Clocks::start(),
+    };
+    patient(disk, clock)
+}
+
+#[derive(Debug)]
+struct FolderClock {
+    folder: PathBuf,
+    clocks: Clocks,
+}
+
+impl DiskClock for FolderClock {
+    fn now(&self) -> Monotonic {
+        self.clocks.now().monotonic
+    }
+
+    fn pause(&self, refusals: u32) -> bool {
+        pause(&self.folder, refusals)
+    }
+}

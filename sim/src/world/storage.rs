@@ -6,6 +6,7 @@
 //! has synced it. A crash in the middle leaves what a real crash would leave.
 
 mod opening;
+mod pauses;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,9 +25,11 @@ use plimsoll::store::versions::Flush;
 use plimsoll::store::{Log, StoreError};
 use plimsoll::thunk::Registry;
 use plimsoll::time::Hlc;
+use plimsoll_core::internal::cold::refuse_descriptors;
 use plimsoll_core::internal::engine::{Done, RunWorker, Task, Work};
 use plimsoll_workload::random::{Seed, Stream};
 
+use self::pauses::Pauses;
 use super::caller::Caller;
 use super::faults::FaultCounts;
 use super::journal::Unsynced;
@@ -74,6 +77,7 @@ pub(super) struct Storage {
     registry: Arc<Registry>,
     layout: Option<Arc<Layout>>,
     disk: SimulatedDisk,
+    pub(super) pauses: Pauses,
     notes: Unsynced,
     random: Stream,
     logged: Logged,
@@ -145,6 +149,7 @@ impl Storage {
         let mut random = seed.stream(&format!("storage.{node}"));
         Self {
             disk: SimulatedDisk::new(random.bits()),
+            pauses: Pauses::default(),
             notes: Unsynced::new(),
             node,
             cluster,
@@ -224,6 +229,7 @@ impl Storage {
     pub(super) fn twin(&mut self) -> Self {
         Self {
             disk: self.disk.fork(),
+            pauses: Pauses::default(),
             notes: self.notes.fork(),
             node: self.node,
             cluster: self.cluster,
@@ -314,6 +320,7 @@ impl Storage {
                 "sync error" => "disk-sync-error",
                 "sync without space" => "disk-sync-full",
                 "full" => "disk-full",
+                "no descriptor" => "no-descriptor",
                 "bit flip" => "disk-rot",
                 "unsynced sector lost" => "disk-torn",
                 _ => continue,
@@ -348,6 +355,8 @@ impl Storage {
 
     /// The files, each with its length.
     pub(super) fn files(&self) -> Vec<(String, u64)> {
+        // This is the world looking, and not the process that is short of descriptors.
+        refuse_descriptors(&self.disk, 0);
         let sized = |name: String| Some((name.clone(), self.disk.open(&name).ok()?.len().ok()?));
         self.disk.names().into_iter().flatten().filter_map(sized).collect()
     }

@@ -1,9 +1,14 @@
 //! A machine whose data is larger than its memory: its caches forget, its runs have many small
-//! files, and its disk threads take their time, end in any order, and meet bad sectors.
+//! files, and its disk threads take their time, end in any order, and meet bad sectors. At
+//! times it runs out of file descriptors, or can start no thread.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, channel};
 
-use plimsoll_core::internal::cold::{DiskJob, make_cold, spoil_next_read, starve, use_disk_threads};
+use plimsoll_core::internal::cold::{
+    DiskJob, make_cold, refuse_descriptors, spoil_next_read, starve, use_disk_threads,
+};
 use plimsoll_core::internal::engine::{Question, RunReader};
 
 use super::super::event::Event;
@@ -14,9 +19,25 @@ use super::{Caller, Host};
 const EVICTED: f64 = 0.1;
 const SPOILT: f64 = 0.005;
 
+/// Before so many of the worker's steps the file descriptors run out, for at most so many attempts.
+const NO_DESCRIPTORS: f64 = 0.02;
+const REFUSALS_MAX: u64 = 16;
+const PAUSE_NS: u64 = 1_000_000;
+
+/// Before so many steps a shortage of threads begins or ends.
+const THREADS_CHANGE: f64 = 0.02;
+
+#[derive(Default)]
+struct ThreadLimit {
+    is_reached: AtomicBool,
+    /// The jobs that were refused, and are not yet counted as faults.
+    refused: AtomicU64,
+}
+
 /// The work of the disk threads of one process.
 pub(super) struct DiskThreads {
     jobs: Receiver<DiskJob>,
+    limit: Arc<ThreadLimit>,
     questions: Vec<Question<Caller>>,
 }
 
@@ -24,8 +45,14 @@ impl Host {
     pub(super) fn start_disk_threads(&mut self, outside: &Outside) {
         if let Some(running) = self.running.as_mut().filter(|_| outside.cold.is_some()) {
             let ((spawned, jobs), questions) = (channel(), Vec::new());
-            use_disk_threads(&running.stores.worker, true, move |job| drop(spawned.send(job)));
-            running.desk.disk_threads = Some(DiskThreads { jobs, questions });
+            let limit = Arc::<ThreadLimit>::default();
+            let of_spawn = Arc::clone(&limit);
+            use_disk_threads(&running.stores.worker, true, move |job| {
+                let is_refused = of_spawn.is_reached.load(Relaxed);
+                of_spawn.refused.fetch_add(is_refused.into(), Relaxed);
+                !is_refused && spawned.send(job).is_ok()
+            });
+            running.desk.disk_threads = Some(DiskThreads { jobs, limit, questions });
             make_cold(self.storage.disk());
         }
     }
@@ -38,8 +65,18 @@ impl Host {
         if random.chance(EVICTED) {
             starve(&running.stores.worker, 2_048 << random.below(4));
         }
+        self.executor.work(self.storage.pauses.take() * PAUSE_NS);
+        if random.chance(NO_DESCRIPTORS) {
+            refuse_descriptors(self.storage.disk(), 1 + random.below(REFUSALS_MAX) as u32);
+        }
+        if let Some(DiskThreads { limit, .. }) = &running.desk.disk_threads {
+            limit.is_reached.fetch_xor(random.chance(THREADS_CHANGE), Relaxed);
+            if let refused @ 1.. = limit.refused.swap(0, Relaxed) {
+                *outside.faults.entry("no-thread").or_default() += refused;
+            }
+        }
         let threads = running.desk.disk_threads.as_ref().filter(|_| random.chance(0.3));
-        if let Some(prefetch) = threads.and_then(|threads| threads.jobs.try_recv().ok()) {
+        if let Some(DiskJob::Prefetch(prefetch)) = threads.and_then(|threads| threads.jobs.try_recv().ok()) {
             *outside.faults.entry("prefetch").or_default() += 1;
             prefetch();
         }

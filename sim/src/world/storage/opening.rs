@@ -12,6 +12,7 @@ use plimsoll::store::StoreError;
 use plimsoll::store::disk;
 
 use plimsoll::time::Hlc;
+use plimsoll_core::internal::cold::patient;
 use plimsoll_core::internal::healing::{self, Opening};
 use plimsoll_core::internal::{Depth, Inspection};
 
@@ -57,7 +58,7 @@ impl Storage {
     /// Opens what is on the disk, as a real node does. Checks that everything is there that was
     /// reported durable. The journal takes over the `inherited` results.
     pub(in crate::world) fn open(&mut self, inherited: Results) -> Result<Found, Trouble> {
-        let disk: Arc<dyn disk::Disk> = Arc::new(self.disk.clone());
+        let disk = patient(self.disk.clone(), self.pauses.clone());
         self.open_identity(&*disk)?;
         let (opening, mut states) = self.open_states(&disk)?;
         let opened = opening.log((&disk, self.id), (SEGMENTS, RUN_BYTES), &mut |_, _| {});

@@ -24,6 +24,8 @@ mod ask;
 mod bench;
 mod command;
 mod serve;
+#[cfg(all(test, target_os = "linux"))]
+mod shortages;
 mod signals;
 mod stderr;
 

@@ -25,8 +25,8 @@ impl Plimsoll {
     ///
     /// In a cluster with groups, the id decides which group keeps the outcome. This one names the
     /// group of the call's first key, so a call within one group involves no other. To find that
-    /// key, the thunk may run here, where its first read or write fails. Without groups this is the same
-    /// as [`next_id`](Self::next_id).
+    /// key, the thunk may run here, where its first read or write fails. Without groups this is
+    /// the same as [`next_id`](Self::next_id).
     pub fn id_for<T: Thunk>(&self, thunk: &T) -> TransactionId {
         let (registry, id) = (self.registry(), self.next_id());
         let arguments = steers_ids(&registry).then(|| client::arguments(thunk).ok()).flatten();

@@ -109,7 +109,7 @@ pub(crate) fn try_on_evaluation_stack(work: &mut dyn FnMut()) {
 
     static SLOTS: [Slot; SLOTS_MAX] = [const { Slot(Mutex::new(None)) }; SLOTS_MAX];
     thread_local! {
-        /// The slot that this thread has used last. Threads that run at once end up in different ones.
+        /// The slot that this thread has used last, so that threads keep out of each other's way.
         static LAST: Cell<usize> = const { Cell::new(0) };
     }
 

@@ -62,9 +62,11 @@ impl Registry {
             run: None,
             is_marked: false,
         };
-        // No key is allowed, so the first access returns an error. A thunk may unwrap that.
+        // The probe finds every key outside the group, so the first access returns an error. A thunk
+        // may unwrap that.
         if cfg!(panic = "unwind") {
-            self.run_code(code, &invocation, Access::Within(&[], None), &probe);
+            let access = Access::Within(&[KeyRange::from(Key::default())], Some(GroupId::FIRST));
+            self.run_code(code, &invocation, access, &probe);
         }
         probe.0.into_inner().map(Destination::Touched)
     }
@@ -92,6 +94,14 @@ impl View for Probe {
 
     fn owner(&self, key: &Key) -> Option<GroupId> {
         self.note(key)
+    }
+
+    fn is_in(&self, _: GroupId, _: &Key) -> bool {
+        false
+    }
+
+    fn is_all_in(&self, _: GroupId, _: &KeyRange) -> bool {
+        false
     }
 
     fn is_abandoned(&self) -> bool {

@@ -19,7 +19,6 @@ pub fn make_cold(disk: &crate::store::disk::SimulatedDisk) {
 }
 
 /// Has the disk refuse the next so many operations that need a file descriptor.
-#[cfg(feature = "planted")]
 pub fn refuse_descriptors(disk: &crate::store::disk::SimulatedDisk, times: u32) {
     disk.refuse_descriptors(times);
 }

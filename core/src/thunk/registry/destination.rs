@@ -62,8 +62,8 @@ impl Registry {
             run: None,
             is_marked: false,
         };
-        // The probe finds every key outside the group, so the first access returns an error. A thunk
-        // may unwrap that.
+        // The probe finds every key outside the group, so the first access returns an error. A
+        // thunk may unwrap that.
         if cfg!(panic = "unwind") {
             let access = Access::Within(&[KeyRange::from(Key::default())], Some(GroupId::FIRST));
             self.run_code(code, &invocation, access, &probe);

@@ -1,5 +1,5 @@
 //! What is under way during a shortage: opening, commits, cold reads, queries, a flush and a
-//! snapshot. They all meet the same one, in a cluster of three nodes that a fourth is joining.
+//! snapshot. They all meet the same one, in a cluster of three nodes of which one has lost its rows.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -59,7 +59,7 @@ fn ids(third: u64) -> impl Iterator<Item = u64> {
 struct Cluster {
     row: Shortage,
     authority: Authority,
-    sockets: [SocketAddr; 4],
+    sockets: [SocketAddr; 3],
 }
 
 impl Cluster {
@@ -84,10 +84,6 @@ impl Cluster {
             builder = builder.peer(peer, self.row.address(socket(peer)));
         }
         builder.open().await.unwrap()
-    }
-
-    async fn open_members(&self) -> Vec<Plimsoll> {
-        join_all((1..=3).map(|node| self.open(node))).await
     }
 }
 
@@ -157,23 +153,25 @@ pub(super) async fn run(row: Shortage) {
     let cluster = Cluster {
         row,
         authority: Authority::new(ClusterId::new(7), None).unwrap(),
-        sockets: [(); 4].map(|()| ports::reserve()),
+        sockets: [(); 3].map(|()| ports::reserve()),
     };
     Plimsoll::begin((1..=3).map(|node| (node, format!("node-{node}")))).unwrap();
-    let members = cluster.open_members().await;
+    let members = join_all([1, 2, 3].map(|node| cluster.open(node))).await;
     members[0].submit(&fill()).await.unwrap();
     for member in &members {
         member.row(ReadMode::Strict, NOTES, 0).await.unwrap().unwrap();
     }
     join_all(members.into_iter().map(Plimsoll::shutdown)).await;
-    let members = cluster.open_members().await;
+    let mut members = join_all([1, 2].map(|node| cluster.open(node))).await;
     let mut flushes = Vec::new();
     for member in &members {
         member.row(ReadMode::Strict, NOTES, ROWS).await.unwrap();
         flushes.push(status(member).await.flushes.count());
     }
     evict(&home);
-    let joiner = cluster.open(4).await;
+    // Without its manifest, the node needs a snapshot.
+    fs::remove_file("node-3/versions-a").unwrap();
+    members.push(cluster.open(3).await);
 
     let end = row.begin();
     println!("the shortage has begun");
@@ -192,13 +190,13 @@ pub(super) async fn run(row: Shortage) {
             until(member, |status| status.flushes.count() > before).await;
         }
     };
-    let snapshot = until(&joiner, |status| status.counters.snapshots_installed > 0);
+    let snapshot = until(&members[2], |status| status.counters.snapshots_installed > 0);
     let work = async {
         tokio::join!(
             cell("opening", opening),
             cell("commits", commits(&members[0], 1)),
             cell("cold reads", cold_reads(&members[1])),
-            cell("queries", queries(&members[2])),
+            cell("queries", queries(&members[1])),
             cell("flush", flush),
             cell("snapshot", snapshot),
         );
@@ -219,12 +217,12 @@ pub(super) async fn run(row: Shortage) {
 
     commits(&members[1], 2).await;
     let last = members[2].submit(&edit(ROWS - 1)).await.unwrap().timestamp;
-    for node in members.iter().chain([&joiner]) {
-        until(node, |status| status.evaluated >= last.hlc).await;
-        assert_eq!(status(node).await.divergence, None);
-    }
     for member in &members {
-        until(member, |status| status.standing.is_sound()).await;
+        until(member, |status| {
+            status.evaluated >= last.hlc && status.standing.is_sound()
+        })
+        .await;
+        assert_eq!(status(member).await.divergence, None);
         for id in ids(0) {
             let found = member.row(ReadMode::After(last), NOTES, id).await.unwrap();
             assert_eq!(found, Some((2, text(id))));
@@ -235,5 +233,9 @@ pub(super) async fn run(row: Shortage) {
         database.row(ReadMode::Strict, NOTES, 0).await.unwrap(),
         Some((7, text(0)))
     );
-    join_all(members.into_iter().chain([joiner, database]).map(Plimsoll::shutdown)).await;
+    // The program may free nothing until its databases have shut down.
+    let end = row.begin();
+    join_all(members.into_iter().chain([database]).map(Plimsoll::shutdown)).await;
+    end();
+    println!("done: shutdown");
 }

@@ -123,7 +123,7 @@ impl Shortage {
             // The relative paths of all databases now lead to other directories.
             Self::WorkingDirectory => {
                 let home = env::current_dir().unwrap();
-                let others = ["node-1", "node-2", "node-3", "node-4"].map(|name| home.join("other").join(name));
+                let others = ["node-1", "node-2", "node-3"].map(|name| home.join("other").join(name));
                 others.iter().for_each(|other| fs::create_dir_all(other).unwrap());
                 env::set_current_dir("other").unwrap();
                 Box::new(move || {

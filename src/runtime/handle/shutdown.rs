@@ -86,6 +86,7 @@ impl Plimsoll {
                 tracing::warn!("not every replica handed over in time during shutdown; a majority may be unreachable");
             }
             for replica in replicas.iter() {
+                replica.serving.end();
                 let _ = replica
                     .inbox
                     .send(if has_runtime { Event::Close } else { Event::Stop })

@@ -11,6 +11,7 @@ use super::pool::SharedPool;
 use crate::driver::Gate;
 use crate::id::NodeId;
 use crate::protocol::message::Message;
+use crate::runtime::setup::descriptors::Serving;
 use crate::runtime::time::ClusterClock;
 use crate::time::Hlc;
 use crate::transaction::ThunkId;
@@ -58,6 +59,7 @@ pub(crate) struct ReplicaHandle {
     pub(crate) calls: Calls,
     pub(crate) clock: Arc<ClusterClock>,
     pub(crate) pool: Arc<SharedPool>,
+    pub(crate) serving: Serving,
 }
 
 impl ReplicaHandle {
@@ -68,6 +70,7 @@ impl ReplicaHandle {
 
     /// Tells the replica to stop, and does not wait for it.
     pub(crate) fn stop(&self) {
+        self.serving.end();
         if let Some(place) = self.stop.lock().unwrap_or_else(PoisonError::into_inner).take() {
             place.send(Event::Stop);
         }
@@ -85,6 +88,7 @@ pub(crate) struct Inbox {
     /// Where the replica says what time it is.
     pub(crate) clock: Arc<ClusterClock>,
     pub(crate) pool: Arc<SharedPool>,
+    pub(crate) serving: Serving,
 }
 
 /// Makes the handle of a replica, and the inbox at its other end. At most `submissions_max`
@@ -101,6 +105,7 @@ pub(crate) fn inbox(node: NodeId, submissions_max: usize) -> (ReplicaHandle, Inb
         calls: calls_in,
         clock: Arc::default(),
         pool: SharedPool::new(),
+        serving: Serving::default(),
     };
     let inbox = Inbox {
         events,
@@ -109,6 +114,7 @@ pub(crate) fn inbox(node: NodeId, submissions_max: usize) -> (ReplicaHandle, Inb
         reader,
         clock: Arc::clone(&handle.clock),
         pool: Arc::clone(&handle.pool),
+        serving: handle.serving.clone(),
     };
     (handle, inbox)
 }

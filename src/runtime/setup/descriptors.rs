@@ -24,20 +24,26 @@ fn serving() -> MutexGuard<'static, Vec<PathBuf>> {
     SERVING.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// While this exists, operations in a replica's data directory and those below it never give up.
-pub(crate) struct Serving(PathBuf);
+/// Between its beginning and its end, operations in a replica's data directory and those below it
+/// never give up. A replica shares it with its handle, because the event loop may be among those
+/// that wait, and then hears no order to stop.
+#[derive(Clone, Default)]
+pub(crate) struct Serving(Arc<Mutex<Option<PathBuf>>>);
 
 impl Serving {
-    pub(crate) fn new(folder: PathBuf) -> Self {
-        serving().push(folder.clone());
-        Self(folder)
+    fn folder(&self) -> MutexGuard<'_, Option<PathBuf>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
 
-impl Drop for Serving {
-    fn drop(&mut self) {
+    pub(crate) fn begin(&self, folder: PathBuf) {
+        serving().push(folder.clone());
+        *self.folder() = Some(folder);
+    }
+
+    pub(crate) fn end(&self) {
+        let Some(own) = self.folder().take() else { return };
         let mut serving = serving();
-        if let Some(index) = serving.iter().position(|folder| *folder == self.0) {
+        if let Some(index) = serving.iter().position(|folder| *folder == own) {
             serving.swap_remove(index);
         }
     }

@@ -23,7 +23,6 @@ use crate::runtime::mail::calls::{Caller, Relay};
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::Inbox;
 use crate::runtime::mail::transport::Transport;
-use crate::runtime::setup::descriptors::Serving;
 use crate::runtime::time::Clocks;
 use crate::store::Log;
 use crate::store::versions::Flush;
@@ -86,11 +85,15 @@ where
     let (work, orders) = mpsc::channel();
     let (questions, asked) = mpsc::channel();
     let (disk_threads, cold) = DiskThreads::beside(&parts.worker, id, parts.evaluation_threads > 1);
-    let serving = parts.folder.clone().map(Serving::new);
+    let serving = parts.inbox.serving.clone();
+    if let Some(folder) = &parts.folder {
+        serving.begin(folder.clone());
+    }
     let ending = EndsThreads({
         let (work, questions) = (work.clone(), questions.clone());
         let (trials, pipeline) = (Arc::clone(&parts.inbox.pool), parts.worker.pipeline());
         move || {
+            serving.end();
             let _ = work.send(None);
             let _ = questions.send(None);
             trials.end();
@@ -127,6 +130,7 @@ where
         reader,
         clock,
         pool: trials,
+        serving: _,
     } = parts.inbox;
     // Setting it cannot fail: an inbox has only one replica.
     if let Some(local) = LocalReader::of_all_keys(&worker) {
@@ -177,7 +181,6 @@ where
         pipeline: Arc::clone(&pipeline),
         has_halted: false,
         closes: false,
-        serving,
     };
     let (tell_end, end) = mpsc::channel();
     let last = name("end").spawn(move || {

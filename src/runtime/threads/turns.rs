@@ -23,7 +23,6 @@ use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::Event;
 use crate::runtime::mail::pool::SharedPool;
 use crate::runtime::mail::transport::Transport;
-use crate::runtime::setup::descriptors::Serving;
 use crate::runtime::time::{Clocks, ClusterClock, idle_time};
 use crate::store::versions::Flush;
 use crate::time::{Hlc, Monotonic};
@@ -73,8 +72,6 @@ pub(super) struct Replica<T> {
     pub(super) has_halted: bool,
     /// Whether it flushes before it stops.
     pub(super) closes: bool,
-    /// `None` for a replica in memory, and once it has halted.
-    pub(super) serving: Option<Serving>,
 }
 
 impl<T: Transport> Replica<T> {
@@ -82,7 +79,6 @@ impl<T: Transport> Replica<T> {
     pub(super) async fn run(mut self, mut inlets: Inlets) -> Hlc {
         self.on_event(Event::Load);
         poll_fn(|context| self.turn(&mut inlets, context)).await;
-        self.serving = None;
         if self.closes && self.held.is_none() {
             self.close(&mut inlets.inputs).await;
         }

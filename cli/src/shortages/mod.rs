@@ -40,8 +40,12 @@ fn no_shortage_of_the_host_changes_an_outcome_or_ends_a_database() {
         let row = Shortage::ALL.into_iter().find(|row| format!("{row:?}") == name);
         return run_here(row.unwrap());
     }
-    let rows = Shortage::ALL.map(|row| thread::spawn(move || run_in_child(row)));
-    let failures = Vec::from_iter(rows.into_iter().filter_map(|row| row.join().unwrap().err()));
+    let mut failures = Vec::new();
+    // A row mostly waits, but all of them at once would starve each other on a busy machine.
+    for rows in Shortage::ALL.chunks(3) {
+        let children = Vec::from_iter(rows.iter().map(|&row| thread::spawn(move || run_in_child(row))));
+        failures.extend(children.into_iter().filter_map(|child| child.join().unwrap().err()));
+    }
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 }
 

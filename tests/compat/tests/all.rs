@@ -16,3 +16,6 @@ mod v0_2;
 #[rustfmt::skip]
 #[allow(unused_imports, unused_parens, dead_code)]
 mod v0_3;
+#[rustfmt::skip]
+#[allow(unused_imports, unused_parens, dead_code)]
+mod v0_4;

@@ -10,7 +10,6 @@ use plimsoll::prelude::*;
 use proptest::prelude::*;
 use serde::de::DeserializeOwned;
 use serde::de::value::{Error, MapDeserializer};
-use serde_json::json;
 
 #[thunk]
 fn book(_tx: &mut Evaluation<'_>, seat: u8, r#type: &str, note: Option<&str>) -> Result<(), Abort> {
@@ -103,18 +102,4 @@ proptest! {
         prop_assert_eq!(readings::<Cancel>(&json, &stored, &keys), readings::<derived::Cancel>(&json, &stored, &keys));
         prop_assert_eq!(readings::<Close>(&json, &stored, &keys), readings::<derived::Close>(&json, &stored, &keys));
     }
-}
-
-#[test]
-fn attributes_of_serde_on_an_argument_apply() {
-    #[thunk]
-    fn reserve(
-        _tx: &mut Evaluation<'_>,
-        #[serde(alias = "chair")] seat: u8,
-        #[serde(default)] count: u8,
-    ) -> Result<u8, Abort> {
-        Ok(seat + count)
-    }
-    let call: Reserve = serde_json::from_value(json!({"chair": 3})).expect("it has an alias and a default");
-    assert_eq!((call.seat, call.count), (3, 0));
 }

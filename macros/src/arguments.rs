@@ -49,16 +49,6 @@ impl Argument {
         quote!(#(#attributes)* #visibility #name: #kept)
     }
 
-    /// Whether an attribute may change how, or whether, the field is read.
-    pub(crate) fn has_options(&self) -> bool {
-        let is_inert = |attribute: &Attribute| {
-            ["doc", "allow", "expect"]
-                .iter()
-                .any(|name| attribute.path().is_ident(name))
-        };
-        !self.attributes.iter().all(is_inert)
-    }
-
     /// The expression that the function gets, from a reference to the type with the fields.
     pub(crate) fn handed(&self) -> TokenStream {
         let name = &self.name;

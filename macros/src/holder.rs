@@ -9,20 +9,16 @@ use crate::arguments::Argument;
 
 pub(crate) fn define(vis: &Visibility, kind: &Ident, arguments: &[Argument]) -> TokenStream {
     let fields = arguments.iter().map(|argument| argument.field(vis));
-    // Only serde's own derive knows what its attributes mean.
-    let (derived, written) = match arguments.iter().any(Argument::has_options) {
-        true => (Some(quote!(::plimsoll::macros::Deserialize)), None),
-        false => (None, Some(deserialize(kind, arguments))),
-    };
+    let deserialize = deserialize(kind, arguments);
     quote! {
-        #[derive(Clone, Debug, ::plimsoll::macros::Serialize, #derived)]
+        #[derive(Clone, Debug, ::plimsoll::macros::Serialize)]
         #[serde(crate = "::plimsoll::macros::serde")]
         #[allow(missing_docs)]
         #vis struct #kind {
             #(#fields,)*
         }
 
-        #written
+        #deserialize
     }
 }
 

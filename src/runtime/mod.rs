@@ -19,6 +19,7 @@
 //! `tests/embedded.rs`, `tests/reads.rs`, `tests/watch.rs`, `tests/nodes.rs`, `tests/table/`,
 //! `tests/staged/`.
 
+mod descriptors;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;

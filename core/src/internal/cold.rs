@@ -3,9 +3,9 @@
 pub use crate::engine::{ColdRead, DiskJob, use_disk_threads};
 use crate::engine::{LocalReader, Page};
 use crate::query::{Query, ReadMode};
-pub use crate::store::disk::patient::{DiskClock, patient};
 pub use crate::store::disk::platform::is_out_of_descriptors;
 pub use crate::store::hurry::{Waiter, tell_of_waits};
+pub use crate::store::patient::{DiskClock, patient};
 
 /// Like [`LocalReader::read`], but it never waits for the disk.
 #[inline]

@@ -12,6 +12,7 @@ mod gaps;
 pub(crate) mod hurry;
 mod memory;
 mod outcomes;
+pub(crate) mod patient;
 mod runs;
 pub mod segments;
 mod sizes;

@@ -11,7 +11,7 @@ use super::pool::SharedPool;
 use crate::driver::Gate;
 use crate::id::NodeId;
 use crate::protocol::message::Message;
-use crate::runtime::setup::descriptors::Serving;
+use crate::runtime::descriptors::Serving;
 use crate::runtime::time::ClusterClock;
 use crate::time::Hlc;
 use crate::transaction::ThunkId;

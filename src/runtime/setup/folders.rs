@@ -4,12 +4,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use plimsoll_core::internal::cold::is_out_of_descriptors;
+use plimsoll_core::internal::cold::{DiskClock, is_out_of_descriptors, patient};
 
-use super::descriptors;
 use crate::replica::Seed;
+use crate::runtime::descriptors;
+use crate::runtime::time::Clocks;
 use crate::store::StoreError;
 use crate::store::disk::{Disk, FolderDisk};
+use crate::time::Monotonic;
 
 /// How long the threads of a store may need to end after its last use.
 const CLOSING: Duration = Duration::from_secs(2);
@@ -56,5 +58,25 @@ pub(crate) fn folder_when_free(path: impl AsRef<Path>) -> Result<FolderDisk, Sto
 
 /// The same for the stores of a replica or a group, which wait for file descriptors.
 pub(super) fn disk_when_free(folder: &Path) -> Result<Arc<dyn Disk>, StoreError> {
-    Ok(descriptors::waiting(folder_when_free(folder)?, folder))
+    let clock = FolderClock {
+        folder: folder.to_owned(),
+        clocks: Clocks::start(),
+    };
+    Ok(patient(folder_when_free(folder)?, clock))
+}
+
+#[derive(Debug)]
+struct FolderClock {
+    folder: PathBuf,
+    clocks: Clocks,
+}
+
+impl DiskClock for FolderClock {
+    fn now(&self) -> Monotonic {
+        self.clocks.now().monotonic
+    }
+
+    fn pause(&self, refusals: u32) -> bool {
+        descriptors::pause(&self.folder, refusals)
+    }
 }

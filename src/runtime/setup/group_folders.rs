@@ -6,13 +6,13 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::descriptors;
 use super::folders::{disk_when_free, has_replica};
 use crate::driver::GroupStores;
 use crate::groups::{GroupSet, Layout};
 use crate::id::{GroupId, NodeId};
 use crate::protocol::Recovered;
 use crate::replica::{DiskState, Partition, StateOptions};
+use crate::runtime::descriptors;
 use crate::store::StoreError;
 use crate::store::disk::Disk;
 use crate::thunk::Registry;

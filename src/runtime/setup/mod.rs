@@ -1,7 +1,6 @@
 //! What the builders and the offline tools both need: the stores in a data directory, the machine's
 //! resources, the registered thunks, and the errors of opening.
 
-pub(crate) mod descriptors;
 mod executable;
 pub(crate) mod failure;
 pub(crate) mod folders;

@@ -8,13 +8,11 @@
 
 mod directory;
 mod folder;
-pub(crate) mod patient;
 pub(crate) mod platform;
 mod simulated;
 pub(crate) mod stray;
 pub(crate) mod untouched;
 mod verified;
-mod warmth;
 
 pub use folder::FolderDisk;
 pub use simulated::{Crash, Fault, FaultRates, SECTOR_BYTES, SimulatedDisk};

@@ -23,7 +23,7 @@ fn untold() -> io::Error {
 }
 
 /// Whether a read was refused only because nobody knows if its bytes are cached.
-pub(super) fn is_untold(error: &io::Error) -> bool {
+pub(crate) fn is_untold(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| inner.is::<Untold>())
 }
 

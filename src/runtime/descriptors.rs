@@ -7,12 +7,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use plimsoll_core::internal::cold::{DiskClock, patient};
-
-use crate::runtime::time::Clocks;
-use crate::store::disk::{Disk, FolderDisk};
-use crate::time::Monotonic;
-
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Two seconds of pauses.
@@ -51,7 +45,7 @@ impl Serving {
 
 /// Waits a moment after an operation in `folder` has been refused a descriptor so many times.
 /// Returns `false` if the operation should fail instead.
-pub(super) fn pause(folder: &Path, refusals: u32) -> bool {
+pub(crate) fn pause(folder: &Path, refusals: u32) -> bool {
     if refusals > REFUSALS_MAX && !serving().iter().any(|replica| folder.starts_with(replica)) {
         return false;
     }
@@ -62,29 +56,4 @@ pub(super) fn pause(folder: &Path, refusals: u32) -> bool {
     #[allow(clippy::disallowed_methods, reason = "a thread that uses the disk may wait")]
     std::thread::sleep(PAUSE);
     true
-}
-
-/// The disk of a replica or a group in `folder`.
-pub(super) fn waiting(disk: FolderDisk, folder: &Path) -> Arc<dyn Disk> {
-    let clock = FolderClock {
-        folder: folder.to_owned(),
-        clocks: Clocks::start(),
-    };
-    patient(disk, clock)
-}
-
-#[derive(Debug)]
-struct FolderClock {
-    folder: PathBuf,
-    clocks: Clocks,
-}
-
-impl DiskClock for FolderClock {
-    fn now(&self) -> Monotonic {
-        self.clocks.now().monotonic
-    }
-
-    fn pause(&self, refusals: u32) -> bool {
-        pause(&self.folder, refusals)
-    }
 }

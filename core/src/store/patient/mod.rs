@@ -2,16 +2,18 @@
 //!
 //! An operation that finds no file descriptor has changed nothing, so it is repeated after a pause.
 //! To the stores the shortage looks like a slow disk. Where the system does not tell whether a read
-//! would wait, the [last reads](super::warmth) decide.
+//! would wait, the [last reads](warmth) decide.
+
+mod warmth;
 
 use std::fmt::Debug;
 use std::io;
 use std::sync::Arc;
 
-use super::platform::{is_out_of_descriptors, is_untold};
-use super::warmth::Warmth;
-use super::{Disk, File};
-use crate::store::hurry;
+use self::warmth::Warmth;
+use super::disk::platform::{is_out_of_descriptors, is_untold};
+use super::disk::{Disk, File};
+use super::hurry;
 use crate::time::Monotonic;
 
 /// After so many refusals a read gives up, if its thread [belongs to the program](hurry::as_guest).

@@ -115,7 +115,7 @@ impl Places {
         (taken.guests.len(), taken.nodes.values().map(VecDeque::len).sum())
     }
 
-    /// Where a node's newest connection comes from. A node calls and listens on one socket.
+    /// The source address of a node's newest connection. A node calls and listens on one socket.
     pub(super) fn source_of(&self, node: NodeId) -> Option<SocketAddr> {
         self.taken().nodes.get(&node)?.back().map(Connection::remote_address)
     }

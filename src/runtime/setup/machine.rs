@@ -14,6 +14,7 @@ use crate::driver::Budget;
 use crate::limits::MEMORY_BYTES_MIN;
 use crate::replica::StateOptions;
 use plimsoll_core::internal::builds;
+use plimsoll_core::internal::cold::is_out_of_descriptors;
 
 /// Log filters know this module by its released path.
 const LOG_TARGET: &str = "plimsoll::runtime::open::machine";
@@ -52,15 +53,21 @@ pub(crate) fn build() -> u64 {
 /// A hash of the running program, which is the same for all copies of it.
 pub(crate) fn program() -> u64 {
     static HASH: OnceLock<u64> = OnceLock::new();
-    *HASH.get_or_init(|| {
-        // A deploy may have put another file under its name.
-        let executable = File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?));
-        let hash = executable.and_then(|file| hash_file(&file, 0)).unwrap_or_else(|error| {
+    if let Some(hash) = HASH.get() {
+        return *hash;
+    }
+    // A deploy may have put another file under its name.
+    let executable = File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?));
+    let hash = match executable.and_then(|file| hash_file(&file, 0)) {
+        Ok(hash) => hash,
+        // A shortage passes, and a database that is opened after it must get the real hash.
+        Err(error) if is_out_of_descriptors(&error) => return build(),
+        Err(error) => {
             tracing::warn!(target: LOG_TARGET, %error, "cannot read the executable, so this node may count as a build of its own; name the build");
             build()
-        });
-        with_library(hash, library::own(), hash_file)
-    })
+        }
+    };
+    *HASH.get_or_init(|| with_library(hash, library::own(), hash_file))
 }
 
 /// Adds the shared library that holds Plimsoll, if any, to a hash of the executable. That still

@@ -35,7 +35,7 @@ pub(crate) use value::lent::{Lent, Reusable, Spares};
 pub(crate) use value::named::{Survey, Unknown};
 pub(crate) use value::new_row::{NewRow, check_size};
 pub(crate) use value::row::{decode_exactly, decode_row, draft_row, empty_row, encode_like, encode_row};
-pub(crate) use value::sample::{Outline, outline_of, sample};
+pub(crate) use value::sample::{Outline, Samples, outline_of, sample};
 pub(crate) use value::shortcuts::{takes_shortcuts, without_shortcuts};
 pub(crate) use value::{decode_strictly, encode_trusted, encode_value_within};
 pub use value::{decode_value, encode_value};

@@ -93,6 +93,7 @@ pub(crate) fn encode_trusted<T: Serialize>(value: &T, limit: usize) -> Result<Va
     write_plain(&|writer| value.serialize(writer), limit)
 }
 
+#[inline]
 fn write_plain(write: &dyn Fn(&mut ValueWriter) -> Result<(), Fault>, limit: usize) -> Result<Value, EncodeError> {
     let mut lent = ValueWriter::lent(false);
     let writer = &mut *lent;
@@ -175,7 +176,7 @@ fn read_strictly<'a>(value: &'a Value, target: &mut dyn Target<'a>) -> Result<()
 }
 
 /// Has `read` read a value without an annex, as the type of this name.
-#[inline]
+#[inline(always)]
 fn read_plain<'a>(
     value: &'a Value,
     type_name: &'static str,
@@ -190,6 +191,7 @@ fn read_plain<'a>(
     decode(value.as_bytes()).or_else(|error| label::unlabelled(value).map_or(Err(error), decode))
 }
 
+#[inline(always)]
 fn read_bytes<'a>(
     bytes: &'a [u8],
     has_shape: bool,

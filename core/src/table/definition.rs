@@ -13,7 +13,7 @@ use super::entries::{Index, IndexEntries, Kind};
 use super::partition::Component;
 use super::schema::Types;
 use super::{Indexing, KeyType, Table, TableKey};
-use crate::codec::{self, AnyRow, Outline};
+use crate::codec::{self, Outline, Samples};
 use crate::key::{Key, Value};
 use crate::limits::THUNK_NAME_BYTES_MAX;
 use crate::thunk::job::MAINTENANCE_PREFIX;
@@ -75,7 +75,7 @@ struct Typed {
     key_fields: fn(&mut Vec<&'static str>),
     partition: Option<fn() -> Component>,
     row_type: Probed,
-    sample: fn() -> (Vec<Box<dyn AnyRow>>, Outline),
+    sample: fn() -> Samples,
 }
 
 impl Definition {

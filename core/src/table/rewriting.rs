@@ -48,7 +48,7 @@ impl<'t> AnyTable<'t> {
         self.new_row(value).map(NewRow::into_value)
     }
 
-    #[inline]
+    #[inline(always)]
     fn new_row(&self, value: &dyn AnyRow) -> Result<NewRow<'_>, EncodeError> {
         let new = codec::draft_row(value, &self.types.key_type, self.types.version);
         match self.types.version > 1 || self.types.has_earlier() && codec::is_exact() {

@@ -140,9 +140,15 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
             return Ok(None);
         };
         let value = self.decode_value(&row, &stored)?;
-        if self.has_rule() {
-            let entries = || Some(self.entries(self.decode_key(&row).ok()?.borrowed(), &value));
-            note_entries(evaluation, self, &row, stored, &entries);
+        if self.has_rule()
+            && evaluation.may_write(&row)
+            && let Some(rule) = self.id()
+        {
+            // The thunk may never write the row, so a key whose encoding panics must not end it
+            // here.
+            let entries = catch(|| Some(self.entries(self.decode_key(&row).ok()?.borrowed(), &value)));
+            let source = Source { rule, row, stored };
+            evaluation.recent.get_mut().entries = entries.ok().flatten().map(|entries| (source, entries));
         }
         Ok(Some(value))
     }
@@ -150,24 +156,6 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
     pub(super) fn entries_of_stored(&self, row: &Key, stored: &Value) -> Result<IndexEntries, RowError> {
         let (key, value) = self.decode_row(row, stored)?;
         Ok(self.entries(key.borrowed(), &value))
-    }
-}
-
-/// Keeps the `entries` of a row that was read, if the thunk may go on to write it.
-fn note_entries(
-    evaluation: &mut Evaluation<'_>,
-    rule: &dyn Rule,
-    row: &Key,
-    stored: Value,
-    entries: &dyn Fn() -> Option<IndexEntries>,
-) {
-    if evaluation.may_write(row)
-        && let Some(rule) = rule.id()
-    {
-        // The thunk may never write the row, so a key whose encoding panics must not end it here.
-        let entries = catch(entries).ok().flatten();
-        let row = row.clone();
-        evaluation.recent.get_mut().entries = entries.map(|entries| (Source { rule, row, stored }, entries));
     }
 }
 

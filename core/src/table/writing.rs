@@ -43,7 +43,8 @@ pub(super) fn link(
     else {
         return Ok(false);
     };
-    let (mut links, mut writes) = (Vec::from_iter(annexed.links()), Vec::new());
+    let mut links = SmallVec::<[Key; 4]>::from_iter(annexed.links());
+    let mut writes = SmallVec::<[(Key, Value); 2]>::new();
     let all = entries.iter().map(|(key, entry)| (Key::new(key), entry));
     for (key, entry) in all.filter(|(key, _)| !links.contains(key)) {
         let is_free = entry.kind == Kind::Plain || entry.kind == Kind::Unique && evaluation.get(&key)?.is_none();

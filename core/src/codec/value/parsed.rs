@@ -17,6 +17,7 @@ pub(super) struct Draft {
 }
 
 impl Draft {
+    #[inline]
     pub(super) fn write(
         details: Option<Details<'_>>,
         write: &dyn Fn(&mut ValueWriter) -> Result<(), Fault>,

@@ -29,6 +29,7 @@ pub(crate) fn encode_row(value: &dyn AnyRow, key_type: &[u8], version: u32) -> R
 }
 
 /// The same for a row that may still get links.
+#[inline(always)]
 pub(crate) fn draft_row<'k>(
     value: &dyn AnyRow,
     key_type: DescribeKey<'k>,
@@ -98,6 +99,7 @@ pub(crate) fn encode_like(value: &dyn AnyRow, stored: &Annexed<'_>) -> Result<Va
         .or_else(|_| encode_row(value, stored.key_type, details.version))
 }
 
+#[inline(always)]
 fn describe<'k>(
     value: &dyn AnyRow,
     key_type: DescribeKey<'k>,

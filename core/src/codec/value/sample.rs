@@ -45,8 +45,11 @@ pub(crate) struct Outline {
     pub(crate) is_opaque: bool,
 }
 
+/// Values of one type, and its outline.
+pub(crate) type Samples = (Vec<Box<dyn AnyRow>>, Outline);
+
 /// Values of `T`, always the same ones, and its outline.
-pub(crate) fn sample<T: Serialize + DeserializeOwned + 'static>() -> (Vec<Box<dyn AnyRow>>, Outline) {
+pub(crate) fn sample<T: Serialize + DeserializeOwned + 'static>() -> Samples {
     let mut samples: Vec<Box<dyn AnyRow>> = Vec::new();
     let outline = explore(&mut |sampler| {
         samples.push(Box::new(T::deserialize(sampler)?));

@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Registry;
-use crate::codec::{self, Annexed, AnyRow, Outline, call};
+use crate::codec::{self, Annexed, Samples, call};
 use crate::key::Value;
 use crate::limits::RECORD_BYTES_MAX;
 use crate::record::{Kind, Submitted, Wrapped};
@@ -35,7 +35,7 @@ pub(in crate::thunk) struct Sampled {
 }
 
 impl Sampled {
-    fn once(known: &OnceLock<Self>, sample: fn() -> (Vec<Box<dyn AnyRow>>, Outline)) -> &Self {
+    fn once(known: &OnceLock<Self>, sample: fn() -> Samples) -> &Self {
         let sampled = || {
             let (values, outline) = sample();
             let sample = values.first().and_then(|value| call::by_name(&**value));

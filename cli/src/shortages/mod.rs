@@ -7,6 +7,7 @@
 //! - `rows`: how each resource is withheld
 //! - `columns`: the databases, and the work that meets the shortage
 
+#![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 #![allow(clippy::disallowed_methods, reason = "these are real processes and threads")]
 
 mod columns;

@@ -65,7 +65,7 @@ impl Shortage {
                 .current_dir(folder);
             command
         };
-        in_namespace(&mounts)
+        in_namespace(mounts)
             .output()
             .ok()
             .filter(|tried| tried.status.success())?;

@@ -39,6 +39,7 @@ fn each_of_three_fails(name: &str) {
 }
 
 #[test]
+#[ignore = "for the long tier"]
 fn in_a_data_centre_clients_wait_for_a_tenth_of_a_second() {
     each_of_three_fails("fail-over-lan");
 }
@@ -54,6 +55,7 @@ fn the_death_of_a_node_without_clients_is_no_event() {
 }
 
 #[test]
+#[ignore = "for the long tier"]
 fn with_nine_nodes_in_five_regions_clients_wait_for_half_a_second() {
     for (node, region) in [(1, "us-east-1"), (5, "ap-southeast-2"), (8, "eu-west-1")] {
         let dies = format!("faults.crash=[{{place={node},at_s=2.2}}]");

@@ -78,6 +78,7 @@ fn commits_over_one_group_and_two_are_near_their_bounds() {
 }
 
 #[test]
+#[ignore = "for the long tier"]
 fn between_transactions_groups_send_in_quiet_ticks() {
     let seldom = "world.load_s=4 world.warm_up_s=0.1 workload.arrivals.open.rate_per_s=2";
     let quiet = passed("groups-lan", seldom).report;
@@ -144,6 +145,7 @@ fn staged_transactions_may_take_longer_than_their_first_reservations() {
 }
 
 #[test]
+#[ignore = "for the long tier"]
 fn the_classics_pass_with_two_groups() {
     for file in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios/classic")).unwrap() {
         let path = file.unwrap().path();
@@ -276,6 +278,7 @@ fn a_transaction_over_groups_is_skipped_only_if_no_replica_has_evaluated_it() {
 /// One client makes one transfer over both groups after the other. A transfer takes fewer frames and
 /// syncs of a node than are tried here.
 #[test]
+#[ignore = "for the long tier"]
 fn a_transfer_over_two_groups_is_atomic_at_whichever_step_a_node_is_killed() {
     let world = "world.nodes_per_region=6 world.groups.count=2 world.groups.fronts=[] world.groups.spans=[0,1] \
                  world.load_s=0.8 world.warm_up_s=0 world.invariants='full' world.profile.active_tick_ms=25 \

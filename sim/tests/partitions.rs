@@ -197,11 +197,13 @@ fn a_distant_replica_catches_up_from_a_log_that_ends_early() {
 }
 
 #[test]
+#[ignore = "for the long tier"]
 fn a_moved_replica_passes_void_calls_without_a_snapshot() {
     assert!(sweep("deploy-groups-swarm", 1_591..1_592).faults["switch"] > 1);
 }
 
 #[test]
+#[ignore = "for the long tier"]
 fn builds_take_turns_while_a_replica_moves_and_links_are_slow() {
     let faults = sweep("deploy-groups-swarm", 1_517..1_518).faults;
     assert!(faults["switch"] > 1 && faults["move"] > 0, "{faults:?}");
@@ -215,6 +217,7 @@ fn tenants_keep_their_books_in_two_thousand_swarms() {
 }
 
 #[test]
+#[ignore = "for the long tier"]
 fn an_index_is_deployed_while_its_table_is_written() {
     let passed = build::<false>()
         .deploying(build::<true>())
@@ -260,6 +263,7 @@ fn entries_lie_with_their_rows_unless_they_are_unique() {
 }
 
 #[test]
+#[ignore = "for the long tier"]
 fn idle_groups_send_little() {
     let run = |count: u32| {
         let groups = format!("world.groups={{count={count}, replicas=3, place=[{{from=0, until=100, group=1}}]}}");

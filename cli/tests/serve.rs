@@ -179,8 +179,8 @@ async fn a_replica_that_fails_ends_the_process_and_says_why() {
     let database = cluster.handle(&[1]).await;
     // The next file cannot be made, be it one of the log or of the versions.
     let folder = cluster.folder().join("data-1");
-    fs::rename(&folder, cluster.folder().join("moved")).unwrap();
-    fs::write(&folder, "no folder").unwrap();
+    // The node may create a file meanwhile, which keeps the directory from being removed.
+    assert!((0..100).any(|_| fs::remove_dir_all(&folder).is_ok()));
     let fill = async {
         for number in 0..100 {
             let entries = vec![("a".into(), Value::new(vec![number; VALUE_BYTES]))];

@@ -197,7 +197,7 @@ def app(work: Path) -> None:
 
 
 def crates(_: Path) -> None:
-    command = ["nm", "--print-size", "--radix=d", "--defined-only", libraries()["plimsoll"], libraries()["plimsoll_core"]]
+    command = ["nm", "--print-size", "--radix=d", "--defined-only", *(str(libraries()[name]) for name in ("plimsoll", "plimsoll_core"))]
     symbols = [line.split() for line in subprocess.run(command, capture_output=True, text=True, check=False).stdout.splitlines()]
     sizes = [int(symbol[1]) for symbol in symbols if len(symbol) == 4 and symbol[2] in "tTW"]
     assert sizes, "nm lists the functions"

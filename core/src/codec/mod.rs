@@ -28,14 +28,14 @@ pub use value::datum::Datum;
 #[doc(hidden)]
 pub use value::dialect::{Dialect, Spoken, marked_as_first_format};
 pub(crate) use value::dialect::{inexactly, is_exact, is_revised, of_first_format, unrevised};
-pub(crate) use value::erased::{AnyRow, AnyValue};
+pub(crate) use value::erased::{AnyRow, AnyValue, Samples, sample};
 pub(crate) use value::fit::{Fit, reads_variant_as_text};
 pub(crate) use value::label::{has_other_label, labelled, split_names, unlabelled, with_names};
 pub(crate) use value::lent::{Lent, Reusable, Spares};
 pub(crate) use value::named::{Survey, Unknown};
 pub(crate) use value::new_row::{NewRow, check_size};
 pub(crate) use value::row::{decode_exactly, decode_row, draft_row, empty_row, encode_like, encode_row};
-pub(crate) use value::sample::{Outline, Samples, outline_of, sample};
+pub(crate) use value::sample::{Outline, outline_of};
 pub(crate) use value::shortcuts::{takes_shortcuts, without_shortcuts};
 pub(crate) use value::{decode_strictly, encode_trusted, encode_value_within};
 pub use value::{decode_value, encode_value};

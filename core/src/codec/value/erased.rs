@@ -6,10 +6,11 @@
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::super::DecodeError;
 use super::fault::Fault;
-use super::named::NamedReader;
+use super::named::{NamedReader, Survey};
 use super::read::ValueReader;
-use super::sample::outline_of;
+use super::sample::{Outline, explore, outline_of};
 use super::write::ValueWriter;
 
 /// A value that can be written by position, and read back.
@@ -39,7 +40,7 @@ impl<T: Serialize + DeserializeOwned> AnyValue for T {
 pub(crate) trait AnyRow: AnyValue {
     /// Reads another value of this type, and shows it to `then`.
     fn read_named(&self, reader: &mut NamedReader<'_>, then: &mut dyn FnMut(&dyn AnyValue)) -> Result<(), Fault>;
-    /// The [outline](super::sample::Outline::hash) of the type.
+    /// The [outline](Outline::hash) of the type.
     fn outline(&self) -> u64;
 }
 
@@ -52,6 +53,19 @@ impl<T: Serialize + DeserializeOwned> AnyRow for T {
     fn outline(&self) -> u64 {
         outline_of::<T>()
     }
+}
+
+/// Values of one type, and its outline.
+pub(crate) type Samples = (Vec<Box<dyn AnyRow>>, Outline);
+
+/// Values of `T`, always the same ones, and its outline.
+pub(crate) fn sample<T: Serialize + DeserializeOwned + 'static>() -> Samples {
+    let mut samples: Vec<Box<dyn AnyRow>> = Vec::new();
+    let outline = explore(&mut |sampler| {
+        samples.push(Box::new(T::deserialize(sampler)?));
+        Ok(())
+    });
+    (samples, outline)
 }
 
 /// Receives a value that is decoded. Each successful reading replaces the one before.
@@ -74,6 +88,16 @@ impl<'de, T: Deserialize<'de>> Target<'de> for Option<T> {
     fn read_named(&mut self, reader: &mut NamedReader<'de>) -> Result<(), Fault> {
         *self = Some(T::deserialize(reader)?);
         Ok(())
+    }
+}
+
+impl<'de> NamedReader<'de> {
+    /// Reads the whole value into `target`.
+    pub(super) fn read(mut self, target: &mut dyn Target<'de>) -> Result<Survey, DecodeError> {
+        match target.read_named(&mut self).and_then(|()| self.check_end()) {
+            Ok(()) => Ok(self.into_survey()),
+            Err(fault) => Err(fault.into_decode_error(target.type_name())),
+        }
     }
 }
 

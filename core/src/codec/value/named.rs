@@ -14,13 +14,11 @@ use std::collections::BTreeSet;
 use serde::de::value::SeqDeserializer;
 use serde::de::{Deserialize, Deserializer, Visitor};
 
-use super::super::DecodeError;
 use super::annex::Annexed;
 use super::counted::take_number;
 use super::description::Tag;
 use super::details::Details;
 use super::dialect::is_exact;
-use super::erased::Target;
 use super::fault::Fault;
 use super::read::{ValueReader, as_text, with_sign};
 use super::shortcuts::takes_shortcuts;
@@ -112,14 +110,6 @@ impl<'de> NamedReader<'de> {
     pub(super) fn with_structs_as_tuples(mut self) -> Self {
         self.structs_as_tuples = true;
         self
-    }
-
-    /// Reads the whole value into `target`.
-    pub(super) fn read(mut self, target: &mut dyn Target<'de>) -> Result<Survey, DecodeError> {
-        match target.read_named(&mut self).and_then(|()| self.check_end()) {
-            Ok(()) => Ok(self.survey),
-            Err(fault) => Err(fault.into_decode_error(target.type_name())),
-        }
     }
 
     /// Reads the whole value.

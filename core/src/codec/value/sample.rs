@@ -7,7 +7,6 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
 use serde::de::value::{Error, StrDeserializer};
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, Error as _, MapAccess, SeqAccess, VariantAccess,
@@ -15,8 +14,6 @@ use serde::de::{
 };
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
-
-use super::erased::AnyRow;
 
 type Names = &'static [&'static str];
 
@@ -45,26 +42,13 @@ pub(crate) struct Outline {
     pub(crate) is_opaque: bool,
 }
 
-/// Values of one type, and its outline.
-pub(crate) type Samples = (Vec<Box<dyn AnyRow>>, Outline);
-
-/// Values of `T`, always the same ones, and its outline.
-pub(crate) fn sample<T: Serialize + DeserializeOwned + 'static>() -> Samples {
-    let mut samples: Vec<Box<dyn AnyRow>> = Vec::new();
-    let outline = explore(&mut |sampler| {
-        samples.push(Box::new(T::deserialize(sampler)?));
-        Ok(())
-    });
-    (samples, outline)
-}
-
 /// The [hash](Outline::hash) of the outline of `T`.
 pub(crate) fn outline_of<T: DeserializeOwned>() -> u64 {
     explore(&mut |sampler| T::deserialize(sampler).map(drop)).hash
 }
 
 /// Has a type `read` values until it has shown all its variants.
-fn explore(read: &mut dyn FnMut(&mut Sampler) -> Result<(), Error>) -> Outline {
+pub(super) fn explore(read: &mut dyn FnMut(&mut Sampler) -> Result<(), Error>) -> Outline {
     let mut sampler = Sampler::default();
     let mut has_sample = false;
     for _ in 0..READINGS_MAX {
@@ -101,7 +85,7 @@ pub(super) fn plausible<'de, S: DeserializeSeed<'de>>(seed: S, attempt: usize) -
 }
 
 #[derive(Default)]
-struct Sampler {
+pub(super) struct Sampler {
     /// How often each enum was read.
     enums: BTreeMap<(&'static str, Names), usize>,
     /// After a failure numbers are small, and each further one brings another text.

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use plimsoll::action::{ACTIONS, Action, ActionError, ActionId, Failed, Pending, Run, action};
+use plimsoll::decode_value;
 use plimsoll::prelude::*;
 use plimsoll::runtime::{ReadError, Unavailable, WorkerError};
 use plimsoll::schedule::{FAILURES, JobId};
@@ -67,6 +68,7 @@ fn order(tx: &mut Evaluation<'_>, how: &str) -> Result<ActionId, Abort> {
         "aborts" => deliver(how).enqueue(tx).and(Err(Abort::Refused("no".into()))),
         "future" => deliver(how).enqueue_at(tx, tx.now().hlc.plus(HOUR)),
         "soon" => deliver(how).enqueue_at(tx, tx.now().hlc.plus(Duration::from_millis(200))),
+        "keyed" => deliver(how).enqueue_with_key(tx, "order 7"),
         "unset" => later::deliver(how, None).enqueue(tx),
         "express" => later::deliver(how, Some("yes")).enqueue(tx),
         _ => deliver(how).enqueue(tx),
@@ -169,6 +171,50 @@ async fn aborted_cancelled_and_future_actions_do_not_run() {
     assert!(calls.lock().unwrap().iter().all(|(how, _)| how == "soon"));
     assert_eq!(all(&database, ACTIONS).await.len(), 1);
     database.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_of_the_program_gives_one_action_with_the_same_id_in_any_database() {
+    let grouped = builder().groups(4).thunk::<Order>().action::<Deliver>();
+    let (database, other) = (open().await, grouped.open().await.unwrap());
+    let id = enqueue(&database, "keyed").await;
+    let attempt = lease(&database, id).await;
+    assert_eq!(
+        [enqueue(&database, "keyed").await, enqueue(&other, "keyed").await],
+        [id; 2]
+    );
+    assert!(
+        pending(&database, id).await.is_leased,
+        "the second call changes nothing"
+    );
+    report(&database, &attempt, Ok("sent".into())).await;
+    assert_eq!(result(&database, "keyed").await, Ok("sent".into()));
+}
+
+#[thunk]
+fn order_twice(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
+    ["a", "a", "b"]
+        .into_iter()
+        .try_for_each(|how| deliver(how).enqueue(tx).map(drop))
+}
+
+#[thunk]
+fn order_often(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
+    tx.schedule_every("orders", Duration::from_millis(50), &order_twice())
+        .map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn equal_actions_of_one_run_and_of_later_runs_have_different_ids() {
+    let builder = builder().thunks::<(OrderTwice, OrderOften)>();
+    let database = builder.action::<Deliver>().open().await.unwrap();
+    database.submit(&order_often()).await.unwrap();
+    let count = async || all(&database, ACTIONS).await.len();
+    until("three runs have enqueued theirs", async || count().await >= 9).await;
+    let hows = all(&database, ACTIONS).await.into_iter();
+    let (a, b): (Vec<_>, Vec<_>) =
+        hows.partition(|(_, one)| decode_value::<Deliver>(&one.arguments).unwrap().how == "a");
+    assert_eq!(a.len(), 2 * b.len());
 }
 
 #[tokio::test(flavor = "multi_thread")]

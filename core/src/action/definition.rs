@@ -61,33 +61,55 @@ pub trait Action: Serialize + DeserializeOwned + Send + 'static {
     ///
     /// The same as for [`enqueue`](Self::enqueue).
     fn enqueue_at(&self, tx: &mut Evaluation<'_>, at: Hlc) -> Result<ActionId, Abort> {
-        const {
-            assert!(
-                Self::NAME.len() <= ACTION_NAME_BYTES_MAX,
-                "the name of the action is too long"
-            )
-        };
-        tx.check_actions("enqueues an action")?;
-        let what = || format!("the arguments of action {}", Self::NAME);
-        let arguments = encode(self).map_err(|error| match error {
-            EncodeError::Oversized { bytes, .. } => Abort::TooLarge {
-                what: what(),
-                bytes: bytes as u64,
-                limit: ACTION_VALUE_BYTES_MAX as u64,
-            },
-            error => Abort::Malformed(format!("{}: {error}", what())),
-        })?;
-        tx.add_action(&Pending {
-            name: Self::NAME.to_owned(),
-            arguments,
-            // A time in the past would look like a worker that is late.
-            due: Some(at.max(tx.now().hlc)),
-            is_leased: false,
-            attempts: 0,
-            error: None,
-            leases: 0,
-        })
+        enqueue(self, tx, at, None)
     }
+
+    /// Like [`enqueue`](Self::enqueue), but the action's id, and so its [idempotency key](Run::key),
+    /// follows from its name and `key` alone. Use it if the same effect may be asked for twice, as
+    /// when a client repeats an order that a restore has lost.
+    ///
+    /// While an action of this name and key has not ended, this only returns its id.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`enqueue`](Self::enqueue).
+    fn enqueue_with_key(&self, tx: &mut Evaluation<'_>, key: &str) -> Result<ActionId, Abort> {
+        enqueue(self, tx, tx.now().hlc, Some(key))
+    }
+}
+
+fn enqueue<A: Action>(action: &A, tx: &mut Evaluation<'_>, at: Hlc, key: Option<&str>) -> Result<ActionId, Abort> {
+    const {
+        assert!(
+            A::NAME.len() <= ACTION_NAME_BYTES_MAX,
+            "the name of the action is too long"
+        )
+    };
+    tx.check_actions("enqueues an action")?;
+    let action = pending(A::NAME, encode(action), at.max(tx.now().hlc))?;
+    tx.add_action(&action, key)
+}
+
+/// An action that has had no attempt. A time in the past would look like a worker that is late.
+fn pending(name: &str, arguments: Result<Value, EncodeError>, due: Hlc) -> Result<Pending, Abort> {
+    let what = || format!("the arguments of action {name}");
+    let arguments = arguments.map_err(|error| match error {
+        EncodeError::Oversized { bytes, .. } => Abort::TooLarge {
+            what: what(),
+            bytes: bytes as u64,
+            limit: ACTION_VALUE_BYTES_MAX as u64,
+        },
+        error => Abort::Malformed(format!("{}: {error}", what())),
+    })?;
+    Ok(Pending {
+        name: name.to_owned(),
+        arguments,
+        due: Some(due),
+        is_leased: false,
+        attempts: 0,
+        error: None,
+        leases: 0,
+    })
 }
 
 /// Encodes arguments or an output like a row, because another build may be the one that reads them.

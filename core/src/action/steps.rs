@@ -284,7 +284,10 @@ fn conclude<A: Action>(
     tx.set_action(id, None)?;
     let then = then(call, result);
     match delivery {
-        Delivery::Call => tx.call(&then).map(drop),
+        Delivery::Call => {
+            tx.descend_from(id.0, None);
+            tx.call(&then).map(drop)
+        }
         Delivery::Job => tx.schedule_as(id.0, tx.now().hlc, (ThunkId::of::<A::Then>(), &then)),
     }
 }

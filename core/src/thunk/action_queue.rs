@@ -177,10 +177,16 @@ impl Evaluation<'_> {
         Ok(self.get(&id.row_key())?.and_then(|row| decode_value(&row).ok()))
     }
 
-    /// Stores a new action in the group of the transaction's own rows.
-    pub(crate) fn add_action(&mut self, action: &Pending) -> Result<ActionId, Abort> {
-        let id = ActionId(self.next_job_id());
-        self.set_action(id, Some(action)).map(|()| id)
+    /// Stores a new action, unless one of its name waits under the program's `key`.
+    pub(crate) fn add_action(&mut self, action: &Pending, key: Option<&str>) -> Result<ActionId, Abort> {
+        let id = ActionId(match key {
+            Some(key) => JobId::keyed(&action.name, key),
+            None => self.next_job_id(&action.name, &action.arguments),
+        });
+        if key.is_none() || self.action(id)?.is_none() {
+            self.set_action(id, Some(action))?;
+        }
+        Ok(id)
     }
 
     /// Writes or removes the row of an action, with all keys that follow from it.

@@ -4,6 +4,7 @@
 //! transaction itself, and nested thunks have savepoints. Tests: `tests/thunks/`.
 
 mod checks;
+mod lineage;
 
 use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
@@ -16,7 +17,6 @@ use uuid::Uuid;
 use super::access::{Access, Touch};
 use super::cost::Metered;
 use super::invocation::Invocation;
-use super::job::JobId;
 use super::live::is_hidden;
 use super::protected;
 use super::unwind::catch;
@@ -62,6 +62,7 @@ pub struct Evaluation<'a> {
     uses_id: Cell<bool>,
     /// How many jobs were scheduled so far.
     jobs: u32,
+    lineage: Option<Box<lineage::Lineage>>,
     /// The owner of the first key that was touched, which gets the jobs (P-10).
     near: OnceCell<Option<GroupId>>,
     /// Whether Plimsoll's own code runs, which may write protected keys.
@@ -121,6 +122,7 @@ impl<'a> Evaluation<'a> {
             rng: None,
             uses_id: Cell::new(false),
             jobs: 0,
+            lineage: None,
             near: OnceCell::new(),
             is_privileged: false,
             tables: None,
@@ -539,24 +541,6 @@ impl<'a> Evaluation<'a> {
             self.thunk
         );
         Err(self.fail(Abort::Malformed(text)))
-    }
-
-    /// The id of the next job, which lies in the group of the transaction's own rows.
-    pub(super) fn next_job_id(&mut self) -> JobId {
-        let drawn = JobId::drawn(self.id, self.jobs);
-        self.jobs += 1;
-        let near = self
-            .near
-            .get()
-            .copied()
-            .flatten()
-            .filter(|_| self.rules >= Rules::Stamped);
-        let is_here = |id: &JobId| match self.group() {
-            Some(group) => self.view.view.is_in(group, &id.job_key()),
-            None => near.is_none() || self.view.view.owner(&id.job_key()) == near,
-        };
-        self.uses_id.set(true);
-        drawn.in_all_shards().find(is_here).unwrap_or(drawn)
     }
 
     /// The keys that were noted, if any. A written key is not also listed as read.

@@ -118,6 +118,15 @@ impl JobId {
         Self(xxh3_128(&seed.concat()))
     }
 
+    /// The id of the action of this name that a program has enqueued under a key of its own.
+    pub(super) fn keyed(action: &str, key: &str) -> Self {
+        Self(xxh3_128(&[b"k", action.as_bytes(), &[0], key.as_bytes()].concat()))
+    }
+
+    pub(super) fn in_shard_of(self, other: Self) -> Self {
+        Self(self.0 ^ u128::from(self.shard() ^ other.shard()))
+    }
+
     /// This id, and its likes in the other shards.
     pub(super) fn in_all_shards(self) -> impl Iterator<Item = Self> {
         (0..SHARDS).map(move |shard| Self(self.0 ^ u128::from(shard)))

@@ -34,7 +34,7 @@ impl Evaluation<'_> {
     pub fn schedule<T: Thunk>(&mut self, at: Hlc, thunk: &T) -> Result<JobId, Abort> {
         self.check_open("schedules a job")?;
         let job = job_of(ThunkId::of::<T>(), thunk, at, None)?;
-        let id = self.next_job_id();
+        let id = self.next_job_id(&job.name, &job.arguments);
         self.put_job(id, &job)?;
         Ok(id)
     }
@@ -151,6 +151,7 @@ impl Evaluation<'_> {
         if job.postponed > 0 {
             self.write_own(&run.id.failure_key(), None)?;
         }
+        self.descend_from(run.id, job.period.map(|_| job.due));
         self.replace_job(run.id, &job, job.after(self.now().hlc))
     }
 

@@ -12,6 +12,7 @@ use plimsoll::table::{Feed, FeedMark, IndexedTable};
 use plimsoll::thunk::{Delete, DeleteRange, Put, Registry};
 use plimsoll::time::Hlc;
 use rand::SeedableRng;
+use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::{STRICT, all, builder};
@@ -220,6 +221,77 @@ async fn a_consumer_yields_to_its_successor_and_an_outdated_sink_starts_over() {
     assert!(matches!(idle.next().await, Err(FeedError::Superseded(_))));
     outdated.catch_up(&database).await;
     assert_eq!((sink.starts, outdated.starts), (1, 2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outdated_mark_changes_nothing_until_its_sink_has_started_over() {
+    let (database, mut sink) = (notes().open().await.unwrap(), Sink::default());
+    sink.catch_up(&database).await;
+    let mut outdated = sink.clone();
+    database.submit(&note(0..3, "a", false)).await.unwrap();
+    sink.catch_up(&database).await;
+
+    let mut late = outdated.open(&database).await;
+    let refused = late.next().await.unwrap();
+    assert!(refused.starts_over && !refused.follows(sink.mark.as_ref()));
+    drop(refused);
+    database.submit(&note(0..1, "b", false)).await.unwrap();
+    assert_eq!((sink.catch_up(&database).await, sink.starts), (vec![0], 1));
+
+    outdated.catch_up(&database).await;
+    let marks = [&sink, &outdated].map(|one| one.mark.clone().unwrap());
+    assert_ne!(marks[0].generation(), marks[1].generation());
+    assert_eq!((marks[1].position(), outdated.starts), (1, 2));
+    database.submit(&note(1..2, "c", false)).await.unwrap();
+    assert_eq!((outdated.catch_up(&database).await, outdated.starts), (vec![1], 2));
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Title {
+    title: String,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Article {
+    title: String,
+    is_private: Option<bool>,
+}
+
+const ARTICLES: Table<u64, Article> = Table::new("articles");
+
+#[thunk]
+fn hide(tx: &mut Evaluation<'_>, id: u64) -> Result<(), Abort> {
+    let (title, is_private) = (String::new(), Some(true));
+    ARTICLES.put(tx, id, &Article { title, is_private })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_successor_of_a_consumer_that_has_dropped_fields_gets_the_table_again() {
+    let database = builder().thunk::<Hide>().open().await.unwrap();
+    let (older, newer) = (
+        Feed::new("search", Table::<u64, Title>::new("articles")),
+        Feed::new("search", ARTICLES),
+    );
+    let mut mark: Option<FeedMark> = None;
+    // The same type does not walk the table again.
+    for id in [1, 2] {
+        database.submit(&hide(id)).await.unwrap();
+        let mut feed = database.consume(older, mark).await.unwrap();
+        let batch = feed.next().await.unwrap();
+        assert!(batch.rows.iter().map(|(id, _)| id).eq([&id]));
+        mark = Some(batch.mark.to_string().parse().unwrap());
+        batch.acknowledge().await.unwrap();
+    }
+    let mut feed = database.consume(newer, mark).await.unwrap();
+    let batch = timeout(PATIENCE, feed.next()).await.unwrap().unwrap();
+    let hidden = batch
+        .rows
+        .iter()
+        .filter(|(_, row)| row.as_ref().unwrap().is_private == Some(true));
+    assert_eq!((hidden.count(), batch.starts_over), (2, false));
+    batch.acknowledge().await.unwrap();
+    database.submit(&hide(3)).await.unwrap();
+    assert_eq!(feed.next().await.unwrap().rows.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -11,7 +11,7 @@ use crate::feed::{Advance, Advanced, BatchId, Command, FeedName, FeedState, Prog
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::FEED_BATCH_ROWS_MAX;
 use crate::query::{PageEnd, Query, ReadMode, Scan};
-use crate::table::feed::MarkParts;
+use crate::table::feed::{MarkParts, SinkHistory};
 use crate::table::{FeedMark, range_of};
 use crate::time::Hlc;
 
@@ -56,6 +56,11 @@ impl RawBatch {
     pub fn starts_over(&self) -> bool {
         self.mark.position() == 1
     }
+
+    /// Notes that the consumer's type, which has this outline, has dropped fields of these rows.
+    pub fn note_partial_reader(&mut self, outline: u64) {
+        self.mark.0.sink.partial_reader = Some(outline);
+    }
 }
 
 /// What the last step has asked for.
@@ -80,6 +85,10 @@ pub struct Consumer {
     pub is_established: bool,
     /// The most rows of a batch.
     pub rows_max: usize,
+    /// The outline of the type as which it reads the rows; `None` if it takes all their fields.
+    pub reader: Option<u64>,
+    /// What the mark of the next batch says of the sink.
+    sink: SinkHistory,
     /// The feed as it was last seen, which says what to read.
     known: Option<FeedState>,
     /// The batch that was acknowledged when this consumer found its own mark outdated.
@@ -95,6 +104,8 @@ impl Consumer {
             mark: mark.map(|mark| mark.0),
             is_established: false,
             rows_max: FEED_BATCH_ROWS_MAX,
+            reader: None,
+            sink: SinkHistory::default(),
             known: None,
             rival: None,
             asked: Asked::Look,
@@ -151,6 +162,7 @@ impl Consumer {
 
     /// Takes the page of a [`Step::Read`].
     pub fn on_page(&mut self, (at, found, end): (Hlc, Answer, Option<PageEnd>), now: Hlc) -> Step {
+        let sink = self.sink;
         let deliver = |state: FeedState, rows, upto, copied| {
             let batch = BatchId {
                 generation: state.generation,
@@ -162,6 +174,7 @@ impl Consumer {
                 groups: state.groups,
                 upto,
                 copied,
+                sink,
             });
             Step::Deliver(RawBatch { rows, mark })
         };
@@ -226,6 +239,7 @@ impl Consumer {
             return Step::Idle;
         }
         let rows = range_of(&self.name.table);
+        self.sink = SinkHistory::default();
         match (self.mark.clone(), state.acknowledged) {
             (Some(MarkParts { batch, upto, .. }), _) if state.awaits(batch) => {
                 Step::Submit(self.advance(state.groups, Command::Acknowledge { batch, upto }))
@@ -233,6 +247,13 @@ impl Consumer {
             (_, None) => self.copy(state, at, rows),
             (Some(mark), Some(last)) if mark.batch == last => {
                 self.is_established = true;
+                self.sink = mark.sink;
+                // This type may see fields that the sink lacks, so it walks the table again. The
+                // sink keeps its rows meanwhile, and deletions go on coming as markers.
+                let is_other_type = |outline: &mut u64| self.reader.is_some_and(|own| own != *outline);
+                if self.sink.partial_reader.take_if(is_other_type).is_some() {
+                    return self.copy(state, at, rows);
+                }
                 match mark.copied {
                     Some(copied) => self.copy(state, at, rows.beyond(&copied, Direction::Forward).within(&rows)),
                     None => self.on_markers((state, last), page, now),
@@ -243,7 +264,13 @@ impl Consumer {
                 self.rival = Some(last);
                 Step::Wait(RIVAL_WITHIN)
             }
-            (_, Some(_)) => self.start_over(state),
+            // The sink may have got a later mark since this one was read, and then refuses this
+            // batch. So the feed stays as it is until the batch is acknowledged.
+            (Some(_), Some(_)) => {
+                self.sink.started_over_at = Some(state.next_position());
+                self.copy(state, at, rows)
+            }
+            (None, Some(_)) => self.start_over(state),
         }
     }
 

@@ -1,16 +1,15 @@
 //! What the shells need to serve and consume feeds.
 
+use serde::de::DeserializeOwned;
+
 pub use crate::client::consumer::{Consumer, RawBatch, Step};
+use crate::feed::keys;
 pub use crate::feed::keys::table_of_key;
-use crate::feed::keys::{self, Kind};
 pub use crate::feed::{Advance, Advanced, FeedName};
 use crate::key::{Key, KeyRange, Value};
-use crate::replica::DiskState;
 use crate::role::Scope;
-use crate::store::Versions;
-use crate::table::{Feed, FeedMark, Table, range_of};
+use crate::table::{Feed, FeedMark, RowError, Table, range_of};
 use crate::thunk::Registry;
-use crate::time::{Hlc, Timestamp};
 
 /// A handle that drives consumers. Only `Plimsoll` implements this.
 pub trait Consuming<E> {
@@ -43,6 +42,21 @@ pub fn table_of<K, V>(feed: Feed<K, V>) -> Table<K, V> {
     feed.table
 }
 
+/// What tells the type of a consumer's rows from others.
+pub fn outline_of<V: DeserializeOwned>() -> u64 {
+    crate::codec::outline_of::<V>()
+}
+
+/// Decodes a row of a feed. Returns also whether its type has dropped a stored field.
+///
+/// # Errors
+///
+/// The row is not of the table's type.
+pub fn read_row<K, V: DeserializeOwned>(table: &Table<K, V>, key: &Key, row: &Value) -> Result<(V, bool), RowError> {
+    let (value, chosen) = table.reading(key, row)?;
+    Ok((value, chosen.is_partial))
+}
+
 /// Whether a key belongs to a feed whose whole table lies in a scope.
 pub fn is_key_in(scope: &Scope, key: &Key) -> bool {
     table_of_key(key).is_some_and(|table| scope.has_range(&range_of(table)))
@@ -51,11 +65,4 @@ pub fn is_key_in(scope: &Scope, key: &Key) -> bool {
 /// The same for a range of markers.
 pub fn is_range_in(scope: &Scope, range: &KeyRange) -> bool {
     keys::is_of_markers(range) && is_key_in(scope, range.start())
-}
-
-/// Ends all feeds of a state that is about to be closed, at a time above its evaluated bound.
-pub fn end_all(state: &mut DiskState, at: Hlc) {
-    for kind in Kind::ALL {
-        state.versions_mut().delete_range(&kind.range(), Timestamp::last_at(at));
-    }
 }

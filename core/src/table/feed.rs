@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::Table;
 use crate::encoding::{Decode, Encode};
@@ -91,13 +91,65 @@ impl Registry {
 #[serde(into = "String", try_from = "String")]
 pub struct FeedMark(pub(crate) MarkParts);
 
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MarkParts {
     pub(crate) batch: BatchId,
     pub(crate) groups: u8,
     pub(crate) upto: Progress,
-    /// The last row of the first copy, until that is complete.
+    /// The last row of a walk over the table, until that is complete.
     pub(crate) copied: Option<Key>,
+    pub(crate) sink: SinkHistory,
+}
+
+/// What the marks of one sink pass on to each other.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct SinkHistory {
+    /// The outline of a type that has dropped fields of the sink's rows.
+    pub(crate) partial_reader: Option<u64>,
+    /// The position at which the sink has started over, if the feed itself has not.
+    pub(crate) started_over_at: Option<u64>,
+}
+
+/// A mark's content. Notes follow it only if there are any, so that 0.4.0 reads the usual mark.
+type Content = (BatchId, u8, Progress, Option<Key>);
+
+/// The order of the variants is their format.
+#[derive(Encode, Decode)]
+enum Note {
+    PartialReader(u64),
+    StartedOverAt(u64),
+}
+
+impl MarkParts {
+    fn to_bytes(&self) -> Value {
+        let content: Content = (self.batch, self.groups, self.upto, self.copied.clone());
+        let mut notes = Vec::from_iter(self.sink.partial_reader.map(Note::PartialReader));
+        notes.extend(self.sink.started_over_at.map(Note::StartedOverAt));
+        if notes.is_empty() {
+            encoded(&content)
+        } else {
+            encoded(&(content, notes))
+        }
+    }
+
+    fn from_bytes(bytes: &Value) -> Option<Self> {
+        let noted: Option<(Content, Vec<Note>)> = decoded(bytes);
+        let ((batch, groups, upto, copied), notes) = noted.or_else(|| Some((decoded(bytes)?, Vec::new())))?;
+        let mut sink = SinkHistory::default();
+        for note in notes {
+            match note {
+                Note::PartialReader(outline) => sink.partial_reader = Some(outline),
+                Note::StartedOverAt(position) => sink.started_over_at = Some(position),
+            }
+        }
+        Some(Self {
+            batch,
+            groups,
+            upto,
+            copied,
+            sink,
+        })
+    }
 }
 
 /// A text that is not a [`FeedMark`].
@@ -109,19 +161,25 @@ pub struct InvalidFeedMark;
 impl FeedMark {
     /// A random number that changes whenever the feed starts over.
     pub fn generation(&self) -> u64 {
-        self.0.batch.generation
+        let generation = self.0.batch.generation;
+        let started_over_at = self.0.sink.started_over_at;
+        started_over_at.map_or(generation, |position| {
+            xxh3_64_with_seed(&position.to_le_bytes(), generation)
+        })
     }
 
     /// The number of the batch in its generation, from 1 on.
     pub fn position(&self) -> u64 {
-        self.0.batch.position
+        let position = self.0.batch.position;
+        let started_over_at = self.0.sink.started_over_at;
+        started_over_at.map_or(position, |first| position.saturating_sub(first).saturating_add(1))
     }
 }
 
 /// The generation, the position, the content and a checksum, in hexadecimal between dots.
 impl fmt::Display for FeedMark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (generation, position, content) = (self.generation(), self.position(), encoded(&self.0));
+        let (generation, position, content) = (self.generation(), self.position(), self.0.to_bytes());
         let checksum = xxh3_64(content.as_bytes()) as u32;
         write!(f, "{generation:x}.{position:x}.{}.{checksum:x}", content.hex())
     }
@@ -133,7 +191,7 @@ impl FromStr for FeedMark {
     fn from_str(text: &str) -> Result<Self, InvalidFeedMark> {
         let text = text.trim_start_matches('\u{feff}').trim();
         let content = text.split('.').nth(2).and_then(Value::from_hex);
-        let mark = content.as_ref().and_then(decoded).map(Self);
+        let mark = content.as_ref().and_then(MarkParts::from_bytes).map(Self);
         mark.filter(|mark| mark.to_string() == text).ok_or(InvalidFeedMark)
     }
 }

@@ -3,7 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use plimsoll_core::internal::feeds::{Advanced, Consumer, Consuming, FeedName, RawBatch, Step, table_of};
+use plimsoll_core::internal::feeds::{
+    Advanced, Consumer, Consuming, FeedName, RawBatch, Step, outline_of, read_row, table_of,
+};
 use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 
@@ -96,8 +98,9 @@ impl<K: TableKey, V: DeserializeOwned> FeedConsumer<K, V> {
     ///
     /// See [`FeedError`].
     pub async fn next(&mut self) -> Result<FeedBatch<'_, K, V>, FeedError> {
+        let reader = *self.consumer.reader.get_or_insert_with(outline_of::<V>);
         let mut pause = PAUSE_MIN;
-        let batch = loop {
+        let mut batch = loop {
             match poll(&self.database, &mut self.consumer).await? {
                 Some(batch) => break batch,
                 None => sleep(pause).await,
@@ -105,16 +108,23 @@ impl<K: TableKey, V: DeserializeOwned> FeedConsumer<K, V> {
             pause = PAUSE_MAX.min(2 * pause);
         };
         let table = table_of(self.feed);
+        let mut is_partial = false;
         let decode = |(key, value): &(Key, Option<Value>)| {
-            let value = value.as_ref().map(|value| table.decode_value(key, value)).transpose();
+            let read = value.as_ref().map(|value| read_row(&table, key, value)).transpose();
+            is_partial |= matches!(read, Ok(Some((_, true))));
+            let value = read.map(|read| Some(read?.0));
             match (table.decode_key(key), value) {
                 // No sink has ever got a row with such a key.
                 (Err(_), Ok(None)) => None,
                 (key, value) => Some(value.and_then(|value| Ok((key?, value)))),
             }
         };
+        let rows = batch.rows.iter().filter_map(decode).collect::<Result<_, _>>()?;
+        if is_partial {
+            batch.note_partial_reader(reader);
+        }
         Ok(FeedBatch {
-            rows: batch.rows.iter().filter_map(decode).collect::<Result<_, _>>()?,
+            rows,
             starts_over: batch.starts_over(),
             mark: batch.mark,
             source: self,

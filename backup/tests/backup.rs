@@ -509,6 +509,11 @@ async fn a_follower_outlasts_a_store_that_fails_and_leaves_no_gap() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_id_of_before_a_restore_is_refused_also_after_a_restart() {
+    refuses_earlier_ids(1).await;
+    refuses_earlier_ids(4).await;
+}
+
+async fn refuses_earlier_ids(groups: u32) {
     let (shop, (_, archive), folder) = (database().await, memory(), tempfile::tempdir().unwrap());
     let visit = Increment {
         key: "visits".into(),
@@ -517,11 +522,8 @@ async fn an_id_of_before_a_restore_is_refused_also_after_a_restart() {
     let id = shop.submit(&visit).await.unwrap().id;
     archive.backup(&shop).await.unwrap();
     let open = async || {
-        Plimsoll::builder()
-            .folder(folder.path().join("db"))
-            .open()
-            .await
-            .unwrap()
+        let builder = Plimsoll::builder().groups(groups);
+        builder.folder(folder.path().join("db")).open().await.unwrap()
     };
     let mut again = open().await;
     archive.restore(&again, None).await.unwrap();

@@ -16,12 +16,12 @@ use super::clusters::{node, three};
 use super::ledger::{Pay, balance, embedded, files, pay_thousand, soon};
 use crate::loopback::Cluster;
 
-async fn level(db: &Plimsoll) -> Level {
+pub(super) async fn level(db: &Plimsoll) -> Level {
     db.code().await.pop_first().expect("it answers").1.level
 }
 
 /// Three nodes that a release of this level has initialised.
-fn begun_at(name: &str, level: Level, groups: u32) -> Cluster {
+pub(super) fn begun_at(name: &str, level: Level, groups: u32) -> Cluster {
     let cluster = Cluster::begun(
         &format!("{name}-{level}-{groups}"),
         3,

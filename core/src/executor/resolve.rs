@@ -87,12 +87,13 @@ impl<V: Versions> Ledger<'_, V> {
     /// Everything below `at` must be evaluated. What lies above, in a dry run of the past, is
     /// ignored.
     pub(super) fn resolve(&self, transaction: &Transaction, at: Timestamp) -> (Outcome, Option<TransactionId>) {
-        match resolution(transaction, at, |target| self.first(target)) {
-            (_, Some(target)) if self.outcomes.before_restore(target, at.hlc).is_some() => {
-                (outcome_of(&Resolution::Expired), None)
-            }
-            resolved => resolved,
-        }
+        let predates_restore = |target| self.predates_restore(target, at.hlc);
+        resolution(transaction, at, |target| self.first(target), predates_restore)
+    }
+
+    /// Whether an id may have taken effect in the database whose backup was restored here.
+    pub(super) fn predates_restore(&self, id: TransactionId, at: Hlc) -> bool {
+        self.outcomes.before_restore(id, at).is_some()
     }
 }
 
@@ -101,6 +102,7 @@ pub(super) fn resolution(
     transaction: &Transaction,
     at: Timestamp,
     first: impl FnOnce(TransactionId) -> Option<Ended>,
+    predates_restore: impl FnOnce(TransactionId) -> bool,
 ) -> (Outcome, Option<TransactionId>) {
     let by = transaction.id;
     let target = match target_of(transaction).and_then(|target| check_target(target, by, at.hlc)) {
@@ -114,6 +116,9 @@ pub(super) fn resolution(
         (Resolution::Expired, None)
     } else if let Some(ended) = settled {
         (Resolution::of(ended.effective, &ended.outcome), None)
+    } else if predates_restore(target) {
+        // A backup has the effects of such an id, but not its outcome.
+        (Resolution::Expired, None)
     } else {
         (Resolution::Cancelled { effective: at, by }, Some(target))
     };

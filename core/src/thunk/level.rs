@@ -77,6 +77,9 @@ impl Level {
     /// Records with the third stamp.
     pub(crate) const THIRD_STAMP: Self = Self(6);
 
+    /// With groups, resolves that read the mark of a restore.
+    pub(crate) const RESOLVES_AFTER_RESTORE: Self = Self(6);
+
     /// The name of the thunk that raises a cluster's level.
     #[doc(hidden)]
     pub const THUNK: &'static str = "plimsoll.level";

@@ -1,8 +1,10 @@
 //! Where a thunk of the program belongs, as far as its arguments tell.
 
 use std::cell::OnceCell;
+use std::panic::resume_unwind;
+use std::sync::atomic::Ordering;
 
-use super::{RESERVED_PREFIX, Registry};
+use super::{RESERVED_PREFIX, Registry, run_once};
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::record::Rules;
@@ -11,7 +13,7 @@ use crate::thunk::invocation::Invocation;
 use crate::thunk::unwind::catch;
 use crate::thunk::view::{Portion, View};
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Footprint, ThunkId, Versioned};
+use crate::transaction::{Abort, Footprint, ThunkId, Versioned};
 
 pub(crate) enum Destination {
     /// The hash of the first partition that it names.
@@ -47,10 +49,11 @@ impl Registry {
         if let Some(hash) = self.partitions(called).first() {
             return Some(Destination::Partition(*hash));
         }
-        let (now, probe) = (
-            Timestamp::last_at(Hlc::from_unix_millis(id.unix_millis())),
-            Probe::default(),
-        );
+        let now = Timestamp::last_at(Hlc::from_unix_millis(id.unix_millis()));
+        let probe = Probe {
+            first: OnceCell::new(),
+            unwinds: code.unwraps.load(Ordering::Relaxed),
+        };
         let invocation = Invocation {
             is_tentative: true,
             id,
@@ -66,19 +69,33 @@ impl Registry {
         // thunk may unwrap that.
         if cfg!(panic = "unwind") {
             let access = Access::Within(&[KeyRange::from(Key::default())], Some(GroupId::FIRST));
-            self.run_code(code, &invocation, access, &probe);
+            run_once(&invocation, access, &probe, &|evaluation| {
+                evaluation.shared_indexes.clone_from(&self.shared_indexes);
+                catch(|| code.evaluate(arguments, evaluation)).unwrap_or_else(|message| {
+                    code.unwraps.fetch_or(probe.first.get().is_some(), Ordering::Relaxed);
+                    let thunk = thunk.clone();
+                    Err(Abort::Panicked { thunk, message })
+                })
+            });
         }
-        probe.0.into_inner().map(Destination::Touched)
+        probe.first.into_inner().map(Destination::Touched)
     }
 }
 
 /// Notes the first key that a thunk touches.
-#[derive(Default)]
-struct Probe(OnceCell<Key>);
+struct Probe {
+    first: OnceCell<Key>,
+    /// A thunk that unwraps the error unwinds anyway. This way it does so without a call of the
+    /// panic hook, which would print a message for each transaction.
+    unwinds: bool,
+}
 
 impl Probe {
     fn note<T: Default>(&self, key: &Key) -> T {
-        self.0.get_or_init(|| key.clone());
+        self.first.get_or_init(|| key.clone());
+        if self.unwinds {
+            resume_unwind(Box::new(()));
+        }
         T::default()
     }
 }
@@ -105,7 +122,7 @@ impl View for Probe {
     }
 
     fn is_abandoned(&self) -> bool {
-        self.0.get().is_some()
+        self.first.get().is_some()
     }
 
     fn catalog(&self, _: &Key) -> Option<Value> {
@@ -122,7 +139,6 @@ mod tests {
     use super::*;
     use crate::codec::encode_value;
     use crate::thunk::{Evaluation, Thunk};
-    use crate::transaction::Abort;
 
     /// How many accesses have succeeded.
     static ACCESSES: Mutex<u32> = Mutex::new(0);
@@ -159,5 +175,37 @@ mod tests {
             assert!(matches!(found, Some(Destination::Touched(key)) if key == Key::from("first")));
             assert_eq!(*ACCESSES.lock().unwrap(), 0);
         }
+    }
+
+    /// How many accesses have returned to `Unwrapping`.
+    static RETURNS: Mutex<u32> = Mutex::new(0);
+
+    #[derive(Serialize, Deserialize)]
+    struct Unwrapping;
+
+    impl Thunk for Unwrapping {
+        const NAME: &'static str = "unwrapping";
+        const VERSION: u32 = 1;
+        const FINDS_KEYS: bool = true;
+        type Output = ();
+
+        fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
+            let read = evaluation.get_as::<u8>(&"first".into());
+            *RETURNS.lock().unwrap() += 1;
+            read.unwrap();
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_thunk_that_unwraps_its_first_access_panics_only_once() {
+        let mut registry = Registry::default();
+        registry.register::<Unwrapping>().unwrap();
+        let called = (&ThunkId::of::<Unwrapping>(), &encode_value(&Unwrapping).unwrap());
+        for _ in 0..3 {
+            let found = registry.destination(TransactionId::from_u128(1), called);
+            assert!(matches!(found, Some(Destination::Touched(key)) if key == Key::from("first")));
+        }
+        assert_eq!(*RETURNS.lock().unwrap(), 1);
     }
 }

@@ -3,6 +3,7 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use super::{Code, RESERVED_PREFIX, Registry};
 use crate::thunk::coldness::Coldness;
@@ -18,14 +19,20 @@ pub(in crate::thunk) struct Function {
     pub(super) meter: Option<Arc<Meter>>,
     /// Only queries use it.
     pub(super) coldness: Arc<Coldness>,
+    /// Whether it has panicked at the error that ends the search for its first key.
+    pub(super) unwraps: Arc<AtomicBool>,
 }
 
 impl Function {
     pub(super) fn new(id: &ThunkId, is_query: bool, code: Arc<dyn Code>, clock: Option<Clock>) -> Self {
         let clock = clock.filter(|_| !id.name.starts_with(RESERVED_PREFIX));
         let meter = clock.map(|clock| Arc::new(Meter::new(id.clone(), is_query, clock)));
-        let coldness = Arc::default();
-        Self { code, meter, coldness }
+        Self {
+            code,
+            meter,
+            coldness: Arc::default(),
+            unwraps: Arc::default(),
+        }
     }
 }
 

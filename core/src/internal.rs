@@ -3,21 +3,17 @@
 //! `plimsoll` re-exports every other module, so whatever is `pub` there is promised for good. This
 //! one may change in any release, which is why those crates depend on the core's exact version.
 
-use crate::executor::{Computed, Participant, SerialExecutor};
-use crate::id::{GroupId, NodeId};
+use crate::id::GroupId;
 use crate::key::{Key, Value};
-use crate::protocol::{Recovered, Refusal};
-use crate::record::Header;
-use crate::replica::{DiskState, Identity, ReplicaState};
+use crate::protocol::Refusal;
+use crate::replica::Identity;
+use crate::store::StoreError;
 use crate::store::disk::Disk;
-use crate::store::{StoreError, Versions};
 use crate::table::Definition;
 use crate::table::catalog::TableState;
 use crate::table::declaration::Declare;
-use crate::thunk::{Effects, Level, Registry, Restoring, Thunk, View, restore};
-use crate::time::Hlc;
-use crate::time::Timestamp;
-use crate::transaction::{ThunkId, Transaction};
+use crate::thunk::{Level, Registry, Thunk};
+use crate::transaction::ThunkId;
 
 pub mod actions;
 pub mod arguments;
@@ -33,6 +29,7 @@ pub mod handle;
 pub mod healing;
 pub mod pool;
 pub mod reads;
+pub mod rebuild;
 pub mod restores;
 pub mod schema;
 
@@ -91,26 +88,6 @@ pub fn hold<S: crate::replica::ReplicaState>(
     batch: &crate::handoff::Batch,
 ) -> bool {
     worker.hold_in(group, batch)
-}
-
-/// [`Participant::next`], where `run` says what a thunk does. Without effects the record waits.
-pub fn next_by<V: Versions>(
-    participant: &mut Participant,
-    executor: &SerialExecutor<V>,
-    run: impl FnMut(Timestamp, &Transaction, &dyn View) -> Option<Effects>,
-) -> Option<Computed> {
-    participant.next_by(executor, run)
-}
-
-/// Whether the decrees in a log make a record at this timestamp void.
-pub fn is_cut_off(log: &Recovered, at: Timestamp) -> bool {
-    let end = log.decrees().find(|decree| decree.start >= at.hlc);
-    let is_unseated = || {
-        log.decrees()
-            .last()
-            .is_some_and(|last| !last.membership().is_coordinator(at.node))
-    };
-    end.map_or_else(is_unseated, |end| at.hlc > end.cut_of(at.node))
 }
 
 /// Whether a refusal says that the cluster is below level 4, or that the node runs an earlier
@@ -189,43 +166,4 @@ impl OwnTable<'_> {
 /// Whether the last build of a table has ended with problems.
 pub fn has_failed(state: &TableState) -> bool {
     state.building.is_none() && !state.problems.is_empty()
-}
-
-/// The first hole above a bound that these logs together have in a group: the bound up to which
-/// every stream of an ended epoch is whole, and the coordinator of the first one that is not.
-///
-/// Only a decree says how far a stream reaches, so what the last epoch lacks cannot be known.
-pub fn first_hole<'a>(logs: impl Iterator<Item = &'a Recovered>, group: GroupId, above: Hlc) -> Option<(Hlc, NodeId)> {
-    let logs = Vec::from_iter(logs.map(|log| log.of(group)));
-    let decrees = || logs.iter().flat_map(|log| log.decrees());
-    let cuts = decrees().flat_map(|decree| {
-        decree
-            .cut
-            .iter()
-            .map(move |(node, cut)| (decree.ends(), *node, decree.start.min(*cut)))
-    });
-    let holes = cuts.filter_map(|(epoch, node, cut)| {
-        let starts = decrees()
-            .filter(|decree| decree.epoch == epoch)
-            .map(|decree| decree.start);
-        let held = logs
-            .iter()
-            .map(|log| log.stream(epoch, node).1)
-            .chain(starts)
-            .fold(above, Hlc::max);
-        (held < cut).then_some((held, node))
-    });
-    holes.min()
-}
-
-/// The effects of a record that has met the fence of a restore, if it has. No journal has those.
-pub fn fenced_out(transaction: &Transaction, view: &dyn View) -> Option<Effects> {
-    let marker = view.catalog(&Restoring::UNFINISHED.into())?;
-    (restore::is_fence(&marker) && Header::of(transaction).is_fenced_out()).then(Effects::void)
-}
-
-/// Gives up all snapshots below the evaluated bound.
-pub fn forget_history(state: &mut DiskState) {
-    let evaluated = state.evaluated();
-    state.versions_mut().collect(evaluated);
 }

@@ -4,6 +4,7 @@ mod clusters;
 mod edits;
 pub(crate) mod ledger;
 mod levels;
+mod quarantine;
 mod rebuild;
 mod restarts;
 pub(crate) mod rollouts;

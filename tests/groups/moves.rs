@@ -86,6 +86,7 @@ async fn a_quarantined_replica_is_rebuilt_from_the_majority() {
     }
     assert_eq!([row(10).await.unwrap(), row(20).await.unwrap()], [Some(1); 2]);
     assert_eq!(wrong.submit(&pay(10, 20, 1)).await.unwrap().output, 2);
+    assert!(!cluster.folder.join("node-3/quarantine").exists());
     nodes.push(wrong);
     close(nodes).await;
 }

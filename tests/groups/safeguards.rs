@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 use plimsoll::prelude::*;
 use plimsoll::protocol::Scan;
 use plimsoll::protocol::node::Standing;
+use plimsoll::replica::Repair;
 use plimsoll::runtime::{OpenError, Rebuilt};
 use plimsoll::schedule::{FAILURES, JOBS};
 use plimsoll::thunk::Registry;
@@ -87,6 +88,30 @@ async fn a_node_counts_for_its_groups_and_is_as_healthy_as_its_worst_replica() {
         },
     )
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_sets_aside_only_the_damaged_group() {
+    let cluster = Cluster::begun("groups-repair", 3, 3, Plimsoll::cluster().groups(2).place(by_tens(2)));
+    let nodes = open(&cluster, 1..=3).await;
+    nodes[0].submit(&pay(10, 20, 5)).await.unwrap();
+    let before = balances(&nodes[0]).await;
+    close(nodes).await;
+    let files = |group: u32, prefix: &str| {
+        let all = fs::read_dir(cluster.folder.join(format!("node-1/group-{group}"))).unwrap();
+        let paths = all.map(|entry| entry.unwrap().path());
+        Vec::from_iter(paths.filter(|path| path.file_name().unwrap().to_string_lossy().starts_with(prefix)))
+    };
+    for path in files(1, "versions-")
+        .iter()
+        .filter(|path| path.extension().is_some_and(|end| end == "run"))
+    {
+        fs::write(path, "damaged").unwrap();
+    }
+    let repaired = Plimsoll::repair(cluster.folder.join("node-1")).unwrap();
+    assert!(matches!(repaired.repair, Repair::Dropped(_)), "{repaired:?}");
+    assert!(!files(1, "damaged-").is_empty() && files(2, "damaged-").is_empty());
+    assert_eq!(balances(&open(&cluster, 1..=3).await[0]).await, before);
 }
 
 /// Replaces the directories of a cluster by those of so many nodes, which are made from `sources`.

@@ -15,6 +15,7 @@ use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
+use super::decided::{Decreed, EarlierResults};
 use crate::codec;
 use crate::handoff::Voiding;
 use crate::id::GroupId;
@@ -25,7 +26,7 @@ use crate::store::disk::Disk;
 use crate::thunk::build::Build;
 use crate::thunk::{Effects, RESERVED_PREFIX};
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Abort, Transaction};
+use crate::transaction::Transaction;
 pub(crate) use bounds::StoredBound;
 pub(crate) use files::Copied;
 use files::{Files, Stored};
@@ -48,11 +49,9 @@ struct Shared {
     inherited_upto: AtomicU64,
     /// The bits of the bound up to which no replica needs results any more.
     floor: AtomicU64,
-    /// What decrees have voided, each with the start of its epoch, and the bits of the last start.
-    voided: Mutex<Vec<(Voiding, Hlc)>>,
+    decreed: Mutex<Decreed>,
+    /// The bits of the start of the last epoch whose decree has voided or skipped records.
     voided_upto: AtomicU64,
-    /// The records that decrees have skipped. They lie below that start too.
-    skipped: Mutex<BTreeSet<Timestamp>>,
     /// The other builds whose records this process runs, each up to a time.
     stands_in: Mutex<BTreeMap<Build, Hlc>>,
     bounds: Mutex<BTreeMap<GroupId, StoredBound>>,
@@ -79,9 +78,8 @@ impl Journal {
             inherited: Mutex::new(inherited),
             inherited_upto: AtomicU64::new(highest.bits()),
             floor: AtomicU64::new(0),
-            voided: Mutex::default(),
+            decreed: Mutex::default(),
             voided_upto: AtomicU64::new(0),
-            skipped: Mutex::default(),
             stands_in: Mutex::default(),
             bounds,
         }))))
@@ -187,7 +185,7 @@ impl Journal {
     /// Notes the decree that begins an epoch at `start`. The log keeps it, so nothing is written.
     pub(crate) fn void(&self, voiding: Voiding, start: Hlc) {
         if let Some(shared) = &self.0 {
-            lock(&shared.voided).push((voiding, start));
+            lock(&shared.decreed).void(voiding, start);
             shared.voided_upto.fetch_max(start.bits(), Ordering::Relaxed);
         }
     }
@@ -195,7 +193,7 @@ impl Journal {
     /// The same for a decree that skips a record, which may have been handed out before.
     pub(crate) fn skip(&self, record: Timestamp, start: Hlc) {
         if let Some(shared) = &self.0 {
-            lock(&shared.skipped).insert(record);
+            lock(&shared.decreed).skip(record);
             shared.voided_upto.fetch_max(start.bits(), Ordering::Relaxed);
         }
     }
@@ -214,21 +212,13 @@ impl Journal {
         if at.hlc.bits() > shared.voided_upto.load(Ordering::Relaxed) {
             return None;
         }
-        if lock(&shared.skipped).contains(&at) {
-            return Some(Effects::aborted(Abort::Skipped, 0));
-        }
-        let voided = lock(&shared.voided);
-        let mut since = voided.iter().rev().take_while(|(_, start)| at.hlc <= *start);
-        since
-            .any(|(voiding, _)| voiding.covers(at, transaction))
-            .then(Effects::void)
+        lock(&shared.decreed).effects(at, transaction)
     }
 
     /// Whether an epoch that has ended with a voiding lies between two records.
     pub(crate) fn has_voiding_between(&self, earlier: Timestamp, later: Timestamp) -> bool {
-        let is_between = |(_, start): &(Voiding, Hlc)| (earlier.hlc..later.hlc).contains(start);
         let shared = self.0.as_ref();
-        shared.is_some_and(|shared| lock(&shared.voided).iter().any(is_between))
+        shared.is_some_and(|shared| lock(&shared.decreed).has_voiding_between(earlier, later))
     }
 
     /// The last record of a group up to which this replica has [kept](Self::keep) all results.
@@ -327,6 +317,16 @@ impl Journal {
         if let Some(shared) = &self.0 {
             lock(&shared.files).abandon();
         }
+    }
+}
+
+impl EarlierResults for Journal {
+    fn decreed(&self, at: Timestamp, transaction: &Transaction) -> Option<Effects> {
+        Self::decreed(self, at, transaction)
+    }
+
+    fn journalled(&self, at: Timestamp, transaction: &Transaction) -> Option<Effects> {
+        self.recall(at, transaction)
     }
 }
 

@@ -17,10 +17,10 @@ fn key(place: &[u8]) -> Key {
 }
 
 impl Computed {
-    /// The writes with which the root group begins. They lie below every record.
-    pub(crate) fn of_map(map: &GroupMap) -> Self {
+    /// The writes of the map, for a root group that has evaluated up to `bound`.
+    pub(crate) fn of_map(map: &GroupMap, bound: Hlc) -> Self {
         let rows = (0_u32..).zip(map.rows());
-        Self::passed(Timestamp::last_at(Hlc::ZERO.next()), TransactionId::from_u128(0))
+        Self::passed(Timestamp::last_at(bound.next()), TransactionId::from_u128(0))
             .writing(rows.map(|(place, row)| (key(&place.to_be_bytes()), Some(row))))
     }
 }

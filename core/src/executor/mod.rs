@@ -8,6 +8,7 @@ mod assembly;
 mod changes;
 mod checkpoint;
 mod chunk;
+mod decided;
 mod digest;
 mod durable;
 mod exchange;
@@ -29,6 +30,7 @@ pub use assembly::{Assembly, ChunkError, Progress};
 pub use changes::{Changes, ChangesQuery, KeyChange, Place, Search, Sought};
 pub use checkpoint::{Checkpoint, Heading};
 pub use chunk::{Chunk, ChunkCursor};
+pub(crate) use decided::{Decreed, EarlierResults};
 pub use exchange::{SnapshotIntake, SnapshotSource, UnreadPiece};
 pub(crate) use journal::{Copied, StoredBound};
 pub use journal::{Journal, JournalCursor, JournalPage, WeakJournal};
@@ -40,6 +42,7 @@ pub use resolve::{Known, Status};
 pub(crate) use schedule::Role;
 pub use schedule::{Schedule, Turn, merged};
 pub use serial::{Answer, DryRun, SerialExecutor, SnapshotError};
+pub(crate) use steps::is_repetition;
 pub use steps::{BatchRun, Computed, lacking};
 
 /// The name of [`SnapshotError`] in the first release.

@@ -45,6 +45,8 @@ pub struct SerialExecutor<V> {
     /// What the last applied switch has stored. Nothing is evaluated behind one before it is
     /// applied.
     pub(crate) active: Option<Arc<Active>>,
+    /// The time of that switch.
+    pub(crate) switched_at: Hlc,
     /// Whether a restore keeps everyone else out.
     pub(crate) is_fenced: bool,
     /// When a restore began, or ended if it has. Earlier cursors may be those of another database.
@@ -157,6 +159,7 @@ impl<V: Versions> SerialExecutor<V> {
             recent: Mutex::default(),
             schedule_changes: 0,
             active: None,
+            switched_at: Hlc::ZERO,
             is_fenced: false,
             restored_at: None,
         };

@@ -431,7 +431,10 @@ impl<V: Versions> SerialExecutor<V> {
                 self.outcomes.on_restored(at.hlc, unix_millis);
                 self.restored_at = self.restored_at.max(Some(at.hlc));
             }
-            None if Active::is_under(key) => self.active = Active::of(value).map(Arc::new),
+            None if Active::is_under(key) => {
+                self.active = Active::of(value).map(Arc::new);
+                self.switched_at = at.hlc;
+            }
             None => {}
         }
     }
@@ -516,20 +519,6 @@ impl<V: Versions> SerialExecutor<V> {
         Ok(effects)
     }
 
-    /// The effects of a record that is void or skipped, or whose result is in the journal.
-    pub(crate) fn recall(&self, (at, header): (Timestamp, &Header<'_>), journal: &Journal) -> Option<Effects> {
-        if self.is_void(header) {
-            return Some(Effects::void());
-        }
-        let decreed = journal.decreed(at, header.transaction);
-        decreed.or_else(|| journal.recall(at, header.transaction))
-    }
-
-    #[inline]
-    fn is_void(&self, header: &Header<'_>) -> bool {
-        header.is_void(self.active.as_ref().map(|active| active.build)) || self.is_fenced && header.is_fenced_out()
-    }
-
     /// Whether a record names a build, and is neither void nor skipped.
     pub(crate) fn needs_build(&self, (at, header): (Timestamp, &Header<'_>), journal: &Journal) -> bool {
         header.build().is_some() && !self.is_void(header) && journal.decreed(at, header.transaction).is_none()
@@ -583,13 +572,7 @@ impl<V: Versions> SerialExecutor<V> {
         let Some(ended) = self.ledger().first(id) else {
             return settled(at, Outcome::Aborted(self.outcomes.before_restore(id, at.hlc)?));
         };
-        let content = header.call.content();
-        // A guarded record does not say what it holds, so it may be this transaction without the
-        // wrapper.
-        let was_guarded =
-            || ended.content == content_of(&ThunkId::of::<Guarded>(), &Value::default()) && header.call.yields();
-        // The first record of the id may have come before the first switch.
-        match ended.content.may_be(content) || ended.content == header.content() || was_guarded() {
+        match is_repetition(header, ended.content) {
             true => settled(ended.effective, ended.outcome),
             false if self.is_void(header) => settled(at, Effects::void().outcome),
             false => settled(at, Outcome::Aborted(Abort::IdTaken { first: ended.effective })),
@@ -631,6 +614,15 @@ impl<V: Versions> SerialExecutor<V> {
         };
         self.outcomes.insert(target, ended);
     }
+}
+
+/// Whether a record is the same transaction as the first one of its id, which had this content.
+pub(crate) fn is_repetition(header: &Header<'_>, first: Content) -> bool {
+    // A guarded record does not say what it holds, so it may be this transaction without the
+    // wrapper.
+    let was_guarded = || first == content_of(&ThunkId::of::<Guarded>(), &Value::default()) && header.call.yields();
+    // The first record of the id may have come before the first switch.
+    first.may_be(header.call.content()) || first == header.content() || was_guarded()
 }
 
 /// The thunk that a transaction needs and that is not registered.

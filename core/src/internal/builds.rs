@@ -1,13 +1,12 @@
 //! What the shells need for rolling out a program.
 
-use crate::handoff::Voiding;
 use crate::id::NodeId;
 use crate::key::Value;
 use crate::protocol::Recovered;
 use crate::protocol::node::{Node, Stop};
 use crate::record::{Header, Submitted};
 use crate::replica::ReplicaState;
-use crate::thunk::{Effects, Registry, View};
+use crate::thunk::{Registry, View};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Content, ThunkId, Transaction};
 
@@ -82,24 +81,14 @@ pub fn is_skipped(root: &Node, record: Timestamp) -> bool {
     root.skips(Hlc::ZERO).any(|(skipped, _)| skipped == record)
 }
 
+/// Whether this node of the root group knows a decree since a time that skips or voids records.
+pub fn has_decreed_since(root: &Node, time: Hlc) -> bool {
+    root.voidings(time).next().is_some() || root.skips(time).next().is_some()
+}
+
 /// The last switch in a state.
 pub fn active_in(view: &dyn View) -> Option<Active> {
     Active::of(&view.catalog(&Active::key())?)
-}
-
-/// The effects of a record if it is void: over this state, or by a decree in one of these logs.
-pub fn void<'a>(
-    (at, transaction): (Timestamp, &Transaction),
-    view: &dyn View,
-    logs: impl IntoIterator<Item = &'a Recovered>,
-) -> Option<Effects> {
-    let decrees = logs
-        .into_iter()
-        .flat_map(Recovered::decrees)
-        .filter(|decree| at.hlc <= decree.start);
-    let mut voidings = decrees.filter_map(|decree| Voiding::of_skip(decree.skipped?, |node| node == at.node));
-    let is_voided = voidings.any(|voiding| voiding.covers(at, transaction));
-    (is_voided || Header::of(transaction).is_void(active_in(view).map(|active| active.build))).then(Effects::void)
 }
 
 /// Whether a registry has more than what is built in. A cluster's first switch needs that.

@@ -1,7 +1,7 @@
 //! What shells and models need of partitions and claims.
 
 pub use crate::groups::implied::{implied_rules, rule_mistake};
-use crate::groups::{Claims, Given, Layout, Note};
+use crate::groups::{Claims, Layout};
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Key, Value};
 use crate::record::{Header, Route};
@@ -71,10 +71,4 @@ pub fn claim(layout: &Layout, transaction: &mut Transaction, touched: Footprint,
 /// Gives the cache of a group's state another size.
 pub fn resize_cache(state: &mut DiskState, bytes: usize) {
     state.resize_cache(bytes);
-}
-
-/// Whether `word` is the result of a runner that may have had other values of `partner` than
-/// `given`.
-pub fn rests_on_other(word: &Given, (partner, given): (GroupId, &Given), footprint: &Footprint) -> bool {
-    matches!(word.note(), Some(Note::Ran(ran)) if !ran.inputs.contains(&(partner, given.hash_of(footprint))))
 }

@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError};
 
 use crate::engine::{Gate, Worker};
-use crate::id::{GroupId, StorageId};
+use crate::id::{GroupId, NodeId, StorageId};
 use crate::names::tracing;
+use crate::protocol::invariants::Watcher;
 use crate::protocol::{LogEntry, Recovered};
 use crate::replica::inspection::{Depth, Inspection};
 use crate::replica::log::Replay;
@@ -112,6 +113,11 @@ pub fn enable(worker: Worker<DiskState>, log: &NodeLog) -> Worker<DiskState> {
         .stores
         .get_or_init(|| (Arc::clone(&log.archive), alarm));
     worker
+}
+
+/// Tells a watcher that a replica was made to diverge.
+pub fn on_diverged(watcher: &mut Watcher, group: GroupId, node: NodeId) {
+    watcher.in_group(group, |watcher| watcher.on_diverged(node));
 }
 
 /// All blocks of a state.

@@ -9,7 +9,7 @@
 //! If replicas differ and neither side is a majority, no replica can tell which side is right. Both
 //! sides then wait until one of them is a majority.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::Divergence;
@@ -28,6 +28,8 @@ pub(crate) struct Agreement {
     own: NodeId,
     members: usize,
     digests: BTreeMap<Hlc, BTreeMap<NodeId, u64>>,
+    /// The boundaries at which the own digest rests on copied results, and so has no vote.
+    copied: BTreeSet<Hlc>,
     dispute: Option<Dispute>,
 }
 
@@ -50,6 +52,7 @@ impl Agreement {
             own,
             members,
             digests: BTreeMap::new(),
+            copied: BTreeSet::new(),
             dispute: None,
         }
     }
@@ -78,6 +81,16 @@ impl Agreement {
         divergence
     }
 
+    /// The same for the own digest of a follower. It differs from that of the node whose results it
+    /// copies only if one of the two had diverged before.
+    pub(crate) fn on_copied(&mut self, digest: Digest, now: Monotonic) -> Option<Divergence> {
+        self.copied.insert(digest.boundary);
+        if self.copied.len() > BOUNDARIES_KEPT {
+            self.copied.pop_first();
+        }
+        self.on_digest(self.own, digest, now)
+    }
+
     /// The members whose state differs from this replica's while no majority shows which state is
     /// right; ascending.
     ///
@@ -102,7 +115,10 @@ impl Agreement {
             return;
         };
         let (same, others): (Vec<_>, Vec<_>) = values.iter().partition(|(_, value)| *value == own);
-        if same.len() >= majority(self.members) {
+        let is_copied = self.copied.contains(&boundary);
+        let votes = same.len() - usize::from(is_copied);
+        // A follower may never hear a majority, since only the nodes of one build have a vote.
+        if votes >= majority(self.members) || is_copied && votes > 0 && others.is_empty() {
             self.dispute = None;
         } else if !others.is_empty() {
             self.dispute = Some(Dispute {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::decree::Decree;
 use super::hello::{Acquaintance, Unwelcome};
-use super::{Acceptor, LogEntry, Reach, SyncMark};
+use super::{Acceptor, Divergence, LogEntry, Reach, SyncMark};
 use crate::groups::{GroupSet, Layout, Mismatch};
 use crate::id::{Epoch, GroupId, NodeId};
 use crate::time::{Hlc, Timestamp};
@@ -34,6 +34,7 @@ pub struct Recovered {
     /// These do not come from the log.
     reached: BTreeMap<GroupId, Reach>,
     deadly: Vec<Timestamp>,
+    quarantined: BTreeMap<GroupId, Divergence>,
     /// The records whose results are in the journal.
     journalled: Arc<BTreeSet<Timestamp>>,
     met: BTreeMap<NodeId, Acquaintance>,
@@ -127,6 +128,7 @@ impl Recovered {
             streams: _,
             reached: _,
             deadly: _,
+            quarantined: _,
             journalled: _,
         } = self.clone();
         let mut entries = Vec::from_iter(holds.map(LogEntry::Holds));
@@ -180,6 +182,7 @@ impl Recovered {
             _ => Cow::Owned(Self {
                 ceiling: self.ceiling,
                 reached: [(GroupId::ROOT, self.reached(group))].into(),
+                quarantined: BTreeMap::from_iter(self.quarantine(group).map(|found| (GroupId::ROOT, found))),
                 journalled: self.journalled(),
                 ..self.groups.get(&group).cloned().unwrap_or_default()
             }),
@@ -224,6 +227,19 @@ impl Recovered {
     /// Notes the records that have ended earlier runs repeatedly.
     pub(crate) fn note_deadly(&mut self, records: Vec<Timestamp>) {
         self.deadly = records;
+    }
+
+    /// Notes the replicas that earlier runs have found to have diverged.
+    pub(crate) fn note_quarantined(&mut self, quarantined: BTreeMap<GroupId, Divergence>) {
+        self.quarantined = quarantined;
+    }
+
+    pub(crate) fn has_quarantine(&self) -> bool {
+        !self.quarantined.is_empty()
+    }
+
+    pub(crate) fn quarantine(&self, group: GroupId) -> Option<Divergence> {
+        self.quarantined.get(&group).cloned()
     }
 
     /// Notes the records whose results are known without their code.

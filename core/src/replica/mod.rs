@@ -14,6 +14,8 @@ pub(crate) mod log;
 mod notes;
 pub(crate) mod partition;
 pub(crate) mod provenance;
+mod quarantine;
+pub(crate) mod rebuild;
 pub(crate) mod repair;
 pub(crate) mod restatement;
 pub(crate) mod salvage;

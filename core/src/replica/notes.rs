@@ -25,11 +25,12 @@ mod file;
 use std::sync::Arc;
 
 use super::identity::Identity;
+use super::quarantine::{self, Quarantined};
 use crate::executor::Journal;
 use crate::handoff::Reach;
 use crate::id::GroupId;
 use crate::names::tracing;
-use crate::protocol::Recovered;
+use crate::protocol::{Divergence, Recovered};
 use crate::store::StoreError;
 use crate::store::disk::{Disk, File};
 use crate::thunk::Level;
@@ -64,6 +65,9 @@ pub struct Notes {
     /// The folder of the journal.
     disk: Option<Arc<dyn Disk>>,
     level: Option<Level>,
+    quarantined: Quarantined,
+    /// Whether the file of those is outdated, because it could not be written.
+    is_quarantine_unsaved: bool,
 }
 
 impl Notes {
@@ -112,6 +116,7 @@ impl Notes {
             let _ = notes.file.as_ref().map(|file| file.sync().and_then(|()| disk.sync()));
         }
         notes.level = Identity::level(&*disk);
+        notes.quarantined = quarantine::load(&*disk)?;
         notes.disk = Some(disk);
         Ok(notes)
     }
@@ -174,6 +179,7 @@ impl Notes {
 
     /// Makes the journal durable, because the process evaluates nothing more.
     pub(crate) fn close(&mut self) {
+        self.save_quarantine();
         self.write_journal();
         if self.journal.sync() {
             self.note.life = Life::Closed;
@@ -201,6 +207,29 @@ impl Notes {
         }
     }
 
+    /// Keeps the replica of a group out of service in later processes too.
+    pub(crate) fn quarantine(&mut self, group: GroupId, divergence: Divergence) {
+        self.quarantined.insert(group, divergence);
+        self.is_quarantine_unsaved = true;
+        self.save_quarantine();
+    }
+
+    /// Ends that, once the replica's rows are durably replaced or deleted.
+    pub(crate) fn lift_quarantine(&mut self, group: GroupId) {
+        self.is_quarantine_unsaved |= self.quarantined.remove(&group).is_some();
+        self.save_quarantine();
+    }
+
+    fn save_quarantine(&mut self) {
+        let Some(disk) = self.disk.as_deref().filter(|_| self.is_quarantine_unsaved) else {
+            return;
+        };
+        match quarantine::save(disk, &self.quarantined) {
+            Ok(()) => self.is_quarantine_unsaved = false,
+            Err(error) => tracing::error!(%error, "cannot record in the data directory which replicas are quarantined"),
+        }
+    }
+
     fn after(file: Option<Arc<dyn File>>, mut note: Note) -> Self {
         match std::mem::take(&mut note.under_way) {
             UnderWay::Nothing => {}
@@ -225,6 +254,7 @@ impl Notes {
         for (group, reach) in &self.note.reached {
             recovered.note_reached(*group, reach.clone());
         }
+        recovered.note_quarantined(self.quarantined.clone());
         recovered.note_deadly(self.deadly().collect());
         recovered.note_journalled(self.journal.records());
     }
@@ -251,11 +281,17 @@ impl Notes {
         deadly.map(|((at, _), _)| *at).filter(|at| !self.journal.has(*at))
     }
 
+    /// Whether a record has ended earlier processes, or has not ended in them, whatever the journal
+    /// has got since.
+    pub(crate) fn has_stopped_at(&self, at: Timestamp) -> bool {
+        let mut ends = self.note.ends.iter();
+        ends.any(|((record, _), ends)| *record == at && *ends >= ENDS_MAX)
+    }
+
     /// Whether evaluation stops before a record because of crashes, and not because it was slow
     /// when the process was stopped.
     pub(crate) fn has_crashed_in(&self, at: Timestamp) -> bool {
-        let mut ends = self.note.ends.iter();
-        self.is_careful_at(at.hlc) && ends.any(|((record, _), ends)| *record == at && *ends >= ENDS_MAX)
+        self.is_careful_at(at.hlc) && self.has_stopped_at(at)
     }
 
     /// Forgets the crashes in a record whose thunk need not run any more.

@@ -7,6 +7,7 @@
 //! Such a node comes back as a new one, which its peers fill, and never speaks
 //! for the old one. See `docs/internals/storage.md#corruption`. Tests: `tests/store/repair.rs`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::deployed::Deployed;
@@ -68,7 +69,7 @@ pub fn repair(
         .try_for_each(|disk| check_versions(disk, Hlc::ZERO, Depth::Blocks).map(drop));
     let checked = checked.and_then(|()| inspection.check(GroupId::ROOT, disk, Depth::Blocks).map(drop));
     let is_vouched = Provenance::load(&**disk)?.program().is_none() && !Deployed::load(&**disk)?.has_thunks();
-    repair_versions((&inspection, disk), groups.iter().chain([disk]), checked, is_vouched)
+    set_aside((&inspection, disk), groups.iter().chain([disk]), checked, is_vouched)
 }
 
 /// What follows from damage that cannot be repaired.
@@ -83,13 +84,41 @@ pub fn lost(error: StoreError) -> Result<Repair, StoreError> {
     }
 }
 
-/// Acts on the check of all versions of a replica, which are on `disks`. Unless someone
-/// vouches for the code, they are dropped only if the last program would compute them again alike.
+/// Checks the versions of all groups of a replica, and sets those aside that it can compute again.
+/// Returns also the groups of these.
+///
+/// A group that is computed again needs the contributions of the others, which have long forgotten
+/// them. So a replica that has to do without a peer's snapshot sets all groups aside. With
+/// `has_peers`, it keeps the sound ones, each of which may be the last good copy of its group.
 ///
 /// # Errors
 ///
 /// The same as for [`repair`].
-pub fn repair_versions<'a>(
+pub fn repair_versions(
+    inspection: &Inspection,
+    disks: &BTreeMap<GroupId, Arc<dyn Disk>>,
+    has_peers: bool,
+    is_vouched: bool,
+) -> Result<(Repair, Vec<GroupId>), StoreError> {
+    let mut damaged = BTreeMap::new();
+    for (group, disk) in disks {
+        match inspection.check(*group, disk, Depth::Blocks) {
+            Err(error) if error.is_damage() => drop(damaged.insert(*group, error)),
+            checked => drop(checked?),
+        }
+    }
+    let is_chosen = |group: &GroupId| !has_peers || damaged.contains_key(group);
+    let mut groups = Vec::from_iter(disks.keys().copied().filter(is_chosen));
+    let checked = damaged.into_values().next().map_or(Ok(()), Err);
+    let chosen = groups.iter().map(|group| &disks[group]);
+    let repair = set_aside((inspection, &disks[&GroupId::ROOT]), chosen, checked, is_vouched)?;
+    groups.retain(|_| matches!(repair, Repair::Dropped(_)));
+    Ok((repair, groups))
+}
+
+/// Sets the versions on `disks` aside if their check has found damage. Unless someone vouches for
+/// the code, it does so only if the last program would compute them again alike.
+fn set_aside<'a>(
     (inspection, log): (&Inspection, &Arc<dyn Disk>),
     disks: impl Iterator<Item = &'a Arc<dyn Disk>>,
     checked: Result<(), StoreError>,

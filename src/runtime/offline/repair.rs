@@ -10,7 +10,7 @@ use plimsoll_core::internal::{Depth, lost, repair_versions};
 use super::migration;
 use crate::id::{GroupId, NodeId};
 use crate::protocol::LogEntry;
-use crate::replica::{DiskState, Identity, Repair, StateOptions};
+use crate::replica::{DiskState, Identity, Repair, StateOptions, load_layout};
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::folders::{folder_when_free, has_replica};
@@ -109,10 +109,9 @@ fn repair(folder: &Path, is_vouched: bool) -> Result<Repaired, OpenError> {
     };
     let repair = match Inspected::of(folder, &disk) {
         Ok(Some(found)) => {
-            let checked = found.check_versions(Depth::Blocks);
-            let has_versions = checked.is_ok();
-            let repair = repair_versions((&found.log, &disk), found.disks.values(), checked, is_vouched)?;
-            if is_vouched && (has_versions || matches!(repair, Repair::Dropped(_))) {
+            let (repair, _) = repair_versions(&found.log, &found.disks, has_peers(&found, &*disk)?, is_vouched)?;
+            let has_versions = || matches!(repair, Repair::Sound) || found.check_versions(Depth::Blocks).is_ok();
+            if is_vouched && (matches!(repair, Repair::Dropped(_)) || has_versions()) {
                 Provenance::vouch(&*disk)?;
             }
             repair
@@ -121,6 +120,17 @@ fn repair(folder: &Path, is_vouched: bool) -> Result<Repaired, OpenError> {
         Err(error) => lost(error)?,
     };
     Ok(Repaired { node, repair })
+}
+
+/// Whether this is a node of a cluster in which other nodes have its groups too.
+fn has_peers(found: &Inspected, disk: &dyn Disk) -> Result<bool, StoreError> {
+    Ok(load_layout(disk)?.is_some_and(|first| {
+        let is_shared = |group: &GroupId| {
+            let log = found.log.recovered.of(*group);
+            log.members().unwrap_or(first.members(*group)).len() > 1
+        };
+        found.disks.keys().all(is_shared)
+    }))
 }
 
 /// Opens the folder of a replica that no process has open.

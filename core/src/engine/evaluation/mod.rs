@@ -70,31 +70,24 @@ impl Evaluation {
         (news, prices): (&mut Vec<(GroupId, News)>, &mut Prices),
         now: Monotonic,
     ) -> Option<HostInput> {
-        // The digests of a follower are copies, which must not decide a dispute.
-        let is_witness = !cx.follows(cx.id());
         let Some(first) = news.iter().position(|(group, _)| *group == GroupId::ROOT) else {
-            for (_, news) in news.iter_mut() {
-                match news {
-                    News::Node(Input::Evaluated(evaluated)) => evaluated.digests.retain(|_| is_witness),
-                    News::Ended(settlements) => {
-                        jobs.on_evaluated(settlements);
-                        if settlements.iter().any(|ended| ended.record.node != cx.id()) {
-                            callers.gate.note(None, now);
-                        }
+            for (_, news) in news.iter() {
+                if let News::Ended(settlements) = news {
+                    jobs.on_evaluated(settlements);
+                    if settlements.iter().any(|ended| ended.record.node != cx.id()) {
+                        callers.gate.note(None, now);
                     }
-                    _ => {}
                 }
             }
             return Some(HostInput::News(std::mem::take(news)));
         };
-        let (_, News::Node(mut input)) = news.remove(first) else {
+        let (_, News::Node(input)) = news.remove(first) else {
             unreachable!("the root group exchanges nothing with other groups")
         };
-        match &mut input {
+        match &input {
             // The snapshot that is being installed takes the place of these batches.
             Input::Evaluated(_) if cx.root.handed().is_none() => return None,
             Input::Evaluated(evaluated) => {
-                evaluated.digests.retain(|_| is_witness);
                 if prices.has_small_of_others {
                     callers.gate.note(None, now);
                 }

@@ -32,6 +32,8 @@ pub(crate) struct Findings {
 pub(crate) struct Applied {
     /// The last switch in each group. The journal is durable up to it.
     pub(crate) active: BTreeMap<GroupId, Arc<Active>>,
+    /// The time of the latest of those.
+    pub(crate) switched_at: Hlc,
     /// The record of each group that waits for the result of another build.
     pub(crate) awaited: BTreeMap<GroupId, (Timestamp, Build)>,
     /// The records of each group whose results are held, from the one in turn on.

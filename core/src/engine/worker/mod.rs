@@ -136,9 +136,15 @@ impl<S: ReplicaState> Worker<S> {
     /// Shows the engine the switches that are applied, and the results that are awaited. Returns
     /// whether that is news.
     fn publish_builds(&mut self) -> bool {
-        let active = self
-            .states()
-            .filter_map(|(group, state)| Some((group, state.executor().active.clone()?)));
+        let (mut active, mut switched_at, mut is_fenced) = (BTreeMap::new(), Hlc::ZERO, false);
+        for (group, state) in self.states() {
+            let executor = state.executor();
+            if let Some(switch) = &executor.active {
+                active.insert(group, Arc::clone(switch));
+                switched_at = switched_at.max(executor.switched_at);
+            }
+            is_fenced |= executor.is_fenced;
+        }
         let (mut awaited, mut held) = (BTreeMap::new(), Vec::new());
         for (&group, replica) in &self.replicas {
             if let Some(record) = replica.awaited() {
@@ -148,10 +154,11 @@ impl<S: ReplicaState> Worker<S> {
             }
         }
         let found = Applied {
-            active: active.collect(),
+            active,
+            switched_at,
             awaited,
             held,
-            is_fenced: self.states().any(|(_, state)| state.executor().is_fenced),
+            is_fenced,
         };
         if found == self.applied {
             return false;
@@ -364,6 +371,10 @@ impl<S: ReplicaState> RunWorker for Worker<S> {
             }
             Work::EndFlush(flushed) => self.end_flush(flushed)?,
             Work::Relieve => self.relieve(),
+            Work::SyncJournal(awaited) => {
+                let is_synced = self.shared.pipeline().journal().sync();
+                done.extend(is_synced.then_some(Done::Report(Report::JournalSynced(awaited))));
+            }
             Work::Close => self.flushes.close(&self.replicas),
             Work::Agenda(time, groups) => done.push(Done::Report(Report::Agenda(self.agenda(time, &groups)))),
             Work::Suspect { group, between } => {

@@ -55,7 +55,7 @@ impl<S: ReplicaState> Worker<S> {
         assert!(may_move || are_those_held, "each group has a state");
         let is_lost = self.state().on_disk().is_some_and(|state| state.is_unusable());
         if self.evaluated() == Hlc::ZERO && !is_lost && (may_move || layout.fronts().contains(&self.node)) {
-            let (mut root, map) = (self.shared.write(), Computed::of_map(layout.map()));
+            let (mut root, map) = (self.shared.write(), Computed::of_map(layout.map(), Hlc::ZERO));
             let (records, upto) = (Vec::new(), map.settlement().record.hlc);
             let bound = Batch { records, upto };
             let mut run = root.executor().begin(&bound);
@@ -121,6 +121,7 @@ impl<S: ReplicaState> Worker<S> {
                 self.findings.set_outlook(group, Default::default());
 
                 self.stores().delete(group)?;
+                self.shared.pipeline().notes().lift_quarantine(group);
                 self.on_replicas_changed();
                 news.push((group, News::Deleted));
             }

@@ -193,6 +193,7 @@ impl<S: ReplicaState> Replica<S> {
                 pipeline.remove(group);
                 shared.write().restore(bound)?;
                 assert_eq!(shared.read().evaluated(), bound, "a snapshot is installed at its bound");
+                pipeline.notes().lift_quarantine(group);
                 let before = std::mem::replace(self, Self::start(self.node, shared));
                 (self.news, self.flush_begun) = (before.news, before.flush_begun);
                 self.healing.question = before.healing.question + 1;
@@ -202,6 +203,7 @@ impl<S: ReplicaState> Replica<S> {
                 // Its contributions would spoil the other replicas here.
                 self.is_quarantined = group != GroupId::ROOT;
                 pipeline.stop(group);
+                pipeline.notes().quarantine(group, divergence.clone());
                 return Ok(Some(Dump {
                     boundary: divergence.own.boundary,
                     transactions: self.recent.suspects(&divergence),

@@ -23,7 +23,7 @@ use crate::query::Scan;
 use crate::record::Header;
 use crate::record::marks::{Mark, copy_of, original_of};
 use crate::store::Versions;
-use crate::thunk::{Collect, Effects, Level, Order, Resolve, Thunk, View};
+use crate::thunk::{Collect, Effects, Level, Order, Resolve, Restoring, Thunk, View};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Content, Ended, Transaction};
 
@@ -59,6 +59,8 @@ pub(super) struct Findings {
     known: Option<Computed>,
     /// The outcome here of the id that the record resolves.
     target: Option<Ended>,
+    /// Whether that id was made before a restore.
+    predates_restore: bool,
     pub(super) gift: Option<Gift>,
     pub(super) sums: Vec<PairSum>,
     /// Whether the outcome goes to the front, and whether it goes to the home.
@@ -113,6 +115,9 @@ impl Case {
             let is_kept = |id: &_| !Outcomes::is_expired(*id, at.hlc);
             let target = target_of(transaction).ok().filter(is_kept);
             found.target = target.and_then(|target| executor.ledger().first(target));
+            // Every group has the mark. A record from below level 6 does not read it.
+            found.predates_restore = transaction.footprint.may_read(&Restoring::key())
+                && target.is_some_and(|target| executor.ledger().predates_restore(target, at.hlc));
         }
     }
 
@@ -224,7 +229,8 @@ impl Case {
         } else if Resolve::is(&transaction.thunk) {
             let targets = view.targets().chain(self.found.target.clone());
             let first = targets.min_by_key(|ended| ended.effective);
-            Computed::resolved(at, transaction, resolution(transaction, at, |_| first))
+            let resolved = resolution(transaction, at, |_| first, |_| self.found.predates_restore);
+            Computed::resolved(at, transaction, resolved)
         } else if has(Contribution::TooLarge) {
             let limit = CONTRIBUTION_BYTES_MAX as u64;
             evaluated(Effects::aborted(Abort::TooWide { limit }, 0))

@@ -256,7 +256,7 @@ impl Watcher {
                 format!("evaluates {done} of the {due} transactions of a batch")
             });
         }
-        for digest in &evaluated.digests {
+        for digest in evaluated.digests.iter().filter(|_| !seen.has_diverged) {
             let known = *order.digests.entry(digest.boundary).or_insert(digest.value);
             if known != digest.value {
                 found.add(Invariant::Agreement, node, || {
@@ -265,6 +265,12 @@ impl Watcher {
                 });
             }
         }
+    }
+
+    /// Notes that the driver has made the state of a node differ, and so its digests.
+    pub(crate) fn on_diverged(&mut self, node: NodeId) {
+        let place = self.place_of(node);
+        self.nodes[place].has_diverged = true;
     }
 
     /// Checks transactions that a node's executor has evaluated before their turn.

@@ -216,6 +216,8 @@ pub(super) struct NodeSeen {
     pub(super) flushed: Hlc,
     /// The same for versions that it has lost since.
     pub(super) lost: Hlc,
+    /// Whether the driver has made its state differ on purpose.
+    pub(super) has_diverged: bool,
     /// It has installed snapshots up to here.
     pub(super) covered: Hlc,
     /// The place of the oldest epoch that it has not forgotten.
@@ -265,6 +267,7 @@ impl NodeSeen {
             first_kept: 0,
             has_lacked_room: false,
             is_copied: false,
+            has_diverged: false,
             covered: Hlc::ZERO,
             run: Run::default(),
         }

@@ -41,6 +41,15 @@ impl Node {
         self.state.replica.has_switched = has_switched;
     }
 
+    /// Whether this replica's state differs from another one's, and no majority has decided.
+    pub(crate) fn is_in_dispute(&self, now: Monotonic) -> bool {
+        !self.state.disputed_with(now).is_empty()
+    }
+
+    pub(crate) fn note_following(&mut self, is_following: bool) {
+        self.process.is_following = is_following;
+    }
+
     pub(crate) fn note_holding(&mut self, is_holding: bool) {
         self.state.replica.is_holding = is_holding;
     }

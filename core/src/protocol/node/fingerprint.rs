@@ -25,6 +25,8 @@ impl Hash for Node {
             pacing,
             liveness,
             declarations,
+            // Only an engine sets it.
+            is_following: _,
         } = process;
         let GroupState {
             config: _,

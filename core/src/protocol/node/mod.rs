@@ -234,6 +234,7 @@ impl GroupState {
         state.epochs.succession = Succession::recover(&state.config, &membership, vote, now);
         state.links.schedule = Schedule::new(membership.peers_of(own));
         state.replica.agreement = Agreement::new(own, membership.members.len());
+        state.replica.quarantine = recovered.quarantine(GroupId::ROOT);
         state.replica.evaluation = Evaluation::new(evaluated);
         state.replica.evaluation.note_reached(recovered.reached(GroupId::ROOT));
         state.replica.evaluation.note_journalled(recovered.journalled());
@@ -468,8 +469,15 @@ impl GroupState {
         let row = self.epochs.period.own_row();
         row.flushed = row.flushed.max(evaluated.flushed);
         for digest in evaluated.digests {
-            self.epochs.period.own_row().digest = digest;
-            if let Some(divergence) = self.replica.agreement.on_digest(self.config.id, digest, now.monotonic) {
+            // A follower has copied its results. If they counted, a diverged node and its follower
+            // could outvote a sound one.
+            let found = if process.is_following {
+                self.replica.agreement.on_copied(digest, now.monotonic)
+            } else {
+                self.epochs.period.own_row().digest = digest;
+                self.replica.agreement.on_digest(self.config.id, digest, now.monotonic)
+            };
+            if let Some(divergence) = found {
                 self.enter_quarantine(divergence, effects);
             }
         }

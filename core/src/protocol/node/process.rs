@@ -40,6 +40,8 @@ pub(crate) struct Process {
     pub(super) liveness: Liveness,
     /// Which node has which code.
     pub(crate) declarations: Declarations,
+    /// Whether another build is active, whose results this process copies.
+    pub(super) is_following: bool,
 }
 
 impl Process {
@@ -58,6 +60,7 @@ impl Process {
             pacing: Pacing::new(now),
             liveness: Liveness::of(config.id, membership, now),
             declarations: Declarations::new(config.id),
+            is_following: false,
         }
     }
 

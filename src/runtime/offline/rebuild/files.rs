@@ -1,30 +1,37 @@
 //! Copies the versions of a replica from folder to folder.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-
-use plimsoll_core::internal::{Depth, open_verified};
 use std::{fs, io};
 
-use crate::handoff::Batch;
-use crate::replica::{DiskState, ReplicaState, StateOptions};
+use crate::id::GroupId;
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::folders::folder_when_free;
+use crate::runtime::setup::group_folders::group_folder;
 use crate::store::StoreError;
 use crate::store::disk::Disk;
-use crate::thunk::Registry;
-use crate::time::Hlc;
 
 /// Turns an error of the system into one that names the folder.
-pub(in super::super) fn failed(folder: &Path, action: &'static str) -> impl FnOnce(io::Error) -> OpenError {
+pub(super) fn store_failed(folder: &Path, action: &'static str) -> impl FnOnce(io::Error) -> StoreError {
     let folder = folder.display().to_string();
-    move |source| {
-        StoreError::Folder {
-            folder,
-            action,
-            source: Arc::new(source),
-        }
-        .into()
+    move |source| StoreError::Folder {
+        folder,
+        action,
+        source: Arc::new(source),
+    }
+}
+
+/// The same, as an error of opening.
+pub(in super::super) fn failed(folder: &Path, action: &'static str) -> impl FnOnce(io::Error) -> OpenError {
+    let in_folder = store_failed(folder, action);
+    move |source| in_folder(source).into()
+}
+
+/// Where a replica has the versions of a group.
+pub(super) fn versions_in(folder: &Path, group: GroupId) -> PathBuf {
+    match group {
+        GroupId::ROOT => folder.to_owned(),
+        _ => group_folder(folder, group.number()),
     }
 }
 
@@ -40,61 +47,17 @@ pub(super) fn check_empty(folder: &Path) -> Result<(), OpenError> {
 }
 
 /// Copies the versions of one group, durably. No process may write them.
-pub(super) fn copy_versions(from: &Path, to: &Path) -> Result<(), OpenError> {
+pub(super) fn copy_versions(from: &Path, to: &Path) -> Result<(), StoreError> {
     let disk = folder_when_free(to)?;
-    for entry in fs::read_dir(from).map_err(failed(from, "list it"))? {
-        let name = entry.map_err(failed(from, "list it"))?.file_name();
+    for entry in fs::read_dir(from).map_err(store_failed(from, "list it"))? {
+        let name = entry.map_err(store_failed(from, "list it"))?.file_name();
         if let Some(name) = name
             .to_str()
             .filter(|name| name.starts_with("versions-") || *name == "groups")
         {
             let copied = fs::copy(from.join(name), to.join(name)).and_then(|_| disk.open(name)?.sync());
-            copied.map_err(failed(to, "copy the data into it"))?;
+            copied.map_err(store_failed(to, "copy the data into it"))?;
         }
     }
-    disk.sync().map_err(failed(to, "sync it"))
-}
-
-/// Copies them, and opens the copy once every block of it is verified.
-pub(super) fn open_copy(from: &Path, to: &Path, registry: &Arc<Registry>) -> Result<DiskState, OpenError> {
-    copy_versions(from, to)?;
-    let disk = Arc::new(folder_when_free(to)?) as _;
-    open_verified(&disk, Depth::Blocks).map_err(|error| match error {
-        StoreError::Damaged { file, place, reason } => OpenError::NotRebuilt {
-            folder: from.to_owned(),
-            reason: format!(
-                "{}: {place} is damaged: {reason}; name the directory of another replica first",
-                file.rsplit('/').next().unwrap_or_default()
-            ),
-        },
-        error => error.into(),
-    })?;
-    Ok(DiskState::open(disk, Arc::clone(registry), StateOptions::default())?)
-}
-
-/// After so many bytes of new versions they are flushed.
-pub(super) const FLUSH_BYTES: u64 = 64 << 20;
-
-pub(super) fn flush(state: &mut DiskState, bytes_min: u64) -> Result<(), StoreError> {
-    state
-        .begin_flush(bytes_min)
-        .map_or(Ok(()), |flush| state.end_flush(flush.write()).map(drop))
-}
-
-/// A batch without records.
-pub(super) fn bound(upto: Hlc) -> Batch {
-    let records = Vec::new();
-    Batch { records, upto }
-}
-
-/// Raises the evaluated bound, and flushes from so many bytes on.
-pub(super) fn raise(state: &mut DiskState, upto: Hlc, flush_bytes: u64) -> Result<(), StoreError> {
-    state.finish(state.executor().begin(&bound(upto)))?;
-    flush(state, flush_bytes)
-}
-
-/// Opens the versions that were gathered in `folder`.
-pub(super) fn open(folder: &Path, registry: &Arc<Registry>) -> Result<DiskState, OpenError> {
-    let disk = Arc::new(folder_when_free(folder)?);
-    Ok(DiskState::open(disk, Arc::clone(registry), StateOptions::default())?)
+    disk.sync().map_err(store_failed(to, "sync it"))
 }

@@ -1,39 +1,35 @@
 //! Makes the folders of a new database from those of another one.
 //!
-//! The versions of the first source are copied, and the records above them in the logs of all
-//! sources are applied. Every new replica gets the result, and begins a log of its own. The sources
-//! are only read. See `docs/operate/recovery.md#rebuilding`. Tests: `tests/deploys/rebuild.rs`.
+//! The core puts the versions together. Every new replica gets them, and begins a log of its own.
+//! The sources are only read. See `docs/operate/recovery.md#rebuilding`. Tests:
+//! `tests/deploys/rebuild.rs`.
 
 pub(super) mod files;
-mod groups;
-mod replay;
-mod results;
 mod source;
 
 use std::collections::BTreeMap;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 use std::{fs, thread};
 
-use plimsoll_core::internal::{feeds, forget_history};
+use plimsoll_core::internal::rebuild::{Executable, Gathered, Sources, gather, gather_by};
 
+use super::first_format;
+use crate::codec::Dialect;
 use crate::groups::Layout;
 use crate::id::{GroupId, NodeId, TransactionId};
 use crate::key::Key;
-use crate::replica::{Genesis, Seed, save_layout};
+use crate::replica::{DiskState, Genesis, Seed, StateOptions, save_layout};
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::setup::failure::OpenError;
-use crate::runtime::setup::folders;
-use crate::runtime::setup::group_folders::group_folder;
-use crate::runtime::setup::storage;
 use crate::runtime::setup::thunks::Thunks;
+use crate::runtime::setup::{folders, machine, storage};
 use crate::runtime::threads::stack::EVALUATION_STACK_BYTES;
 use crate::runtime::time::wall;
 use crate::thunk::{Registry, Thunk, ThunkList};
 use crate::time::Hlc;
-use source::Sources;
+use source::Directories;
 
 /// Log filters know this module by its released path.
 const LOG_TARGET: &str = "plimsoll::runtime::open::rebuild";
@@ -75,64 +71,65 @@ pub struct Rebuilt {
     pub torn: Vec<TransactionId>,
 }
 
-/// The versions with which the new replicas begin.
-#[derive(Default)]
-struct Gathered {
-    folder: PathBuf,
-    bounds: BTreeMap<GroupId, Hlc>,
-    replayed: u64,
-    left_out: u64,
-    cut_short: Option<String>,
-    without_majority: Vec<u32>,
-    torn: Vec<TransactionId>,
+/// Puts the versions together for sources of format 1, whose values lack the marks of later ones.
+fn gather_first_format(
+    sources: &Sources,
+    directories: &mut Directories,
+    registry: &Arc<Registry>,
+    typed: Option<&[Key]>,
+) -> Result<Gathered, OpenError> {
+    let shapeless = Dialect::Shapeless.enter();
+    let gathered = gather_by(sources, directories, registry, &|at, transaction, view| {
+        first_format::evaluate(registry, transaction, at, view)
+    });
+    drop(shapeless);
+    let mut gathered = gathered.map_err(|error| directories.explain(error))?;
+
+    let (state, logged) = (
+        &gathered.states[&GroupId::ROOT],
+        sources.records(GroupId::ROOT, Hlc::ZERO),
+    );
+    let is_typed = first_format::typed_rows(state, &logged, typed);
+    let is_typed = is_typed.map_err(|why| directories.fault(sources.kept(), why))?;
+    directories.gathered.set_file_name("marked");
+    first_format::copy_marked(state, &directories.gathered, is_typed)?;
+    let disk = Arc::new(folders::folder_when_free(&directories.gathered)?);
+    let marked = DiskState::open(disk, Arc::clone(registry), StateOptions::default())?;
+    gathered.states.insert(GroupId::ROOT, marked);
+    Ok(gathered)
 }
 
-impl Gathered {
-    /// Ends the feeds, whose consumers may have read from a replica that had diverged. If
-    /// transactions may be lost, history begins now, so that no watch resumes which has seen them.
-    fn end_subscriptions(&mut self, may_have_lost: bool, registry: &Arc<Registry>) -> Result<(), OpenError> {
-        /// A wrong clock here must not move the new database's time far.
-        const STEP_MAX: Duration = Duration::from_secs(300);
-        let at = self.bounds[&GroupId::ROOT];
-        let now = Hlc::from_unix_millis(wall().unix_millis()).clamp(at.next(), at.plus(STEP_MAX));
-        for (group, bound) in &mut self.bounds {
-            *bound = if may_have_lost { now } else { bound.next() };
-            let folder = match *group {
-                GroupId::ROOT => self.folder.clone(),
-                _ => group_folder(&self.folder, group.number()),
-            };
-            let mut state = files::open(&folder, registry)?;
-            feeds::end_all(&mut state, *bound);
-            files::raise(&mut state, *bound, u64::MAX)?;
-            if may_have_lost {
-                forget_history(&mut state);
-            }
-            files::flush(&mut state, 0)?;
-        }
-        Ok(())
+/// Fills the folder of a replica with the versions in `gathered`. Without a layout it holds all
+/// groups.
+fn seed_replica(
+    gathered: &Path,
+    mut bounds: BTreeMap<GroupId, Hlc>,
+    folder: &Path,
+    node: NodeId,
+    layout: Option<&Layout>,
+) -> Result<(), OpenError> {
+    bounds.retain(|group, _| layout.is_none_or(|layout| layout.members(*group).contains(&node)));
+    Seed(bounds.clone()).save(&folders::folder_when_free(folder)?)?;
+    save_layout(&folders::folder_when_free(folder)?, layout)?;
+    for group in bounds.into_keys() {
+        files::copy_versions(&files::versions_in(gathered, group), &files::versions_in(folder, group))?;
     }
-
-    /// Fills the folder of a replica. Without a layout it holds all groups.
-    fn copy_to(&self, folder: &Path, node: NodeId, layout: Option<&Layout>) -> Result<(), OpenError> {
-        let mut bounds = self.bounds.clone();
-        bounds.retain(|group, _| layout.is_none_or(|layout| layout.members(*group).contains(&node)));
-        Seed(bounds.clone()).save(&folders::folder_when_free(folder)?)?;
-        save_layout(&folders::folder_when_free(folder)?, layout)?;
-        files::copy_versions(&self.folder, folder)?;
-        let mut groups = bounds.keys().skip(1).map(|group| group.number());
-        groups.try_for_each(|group| {
-            files::copy_versions(&group_folder(&self.folder, group), &group_folder(folder, group))
-        })
-    }
+    Ok(())
 }
 
 /// The layout of a new cluster with groups. It keeps the old number of zones if that is above one
 /// and divides the nodes. Otherwise it has three, or every node holds every group.
-fn layout_for(sources: &Sources, nodes: &[NodeId], is_embedded: bool) -> Result<Option<Layout>, OpenError> {
+fn layout_for(
+    sources: &Sources,
+    directories: &Directories,
+    nodes: &[NodeId],
+    is_embedded: bool,
+) -> Result<Option<Layout>, OpenError> {
     let kept = sources.kept();
     // The two keep the outcome of an id in different groups, so a retry could take effect twice.
     if kept.groups > 0 && kept.layout.is_none() != is_embedded {
-        return Err(kept.fault(
+        return Err(directories.fault(
+            kept,
             "it has groups, so a cluster can only be rebuilt as a cluster, and an embedded database as an embedded \
              one; for anything else, take a backup or an export of the running database",
         ));
@@ -154,7 +151,7 @@ impl Plimsoll {
     /// after the replicas have diverged.
     ///
     /// A source is the folder of a node, of an embedded database, or `replica-N` in that. The state
-    /// of the first one is kept. The others only add transactions that it has not evaluated. No
+    /// of the first one that is not quarantined is kept. The others only add transactions that it has not evaluated. No
     /// source is changed, and the new database shares no identity with them. With groups, the
     /// sources must together hold every group. [Feeds](crate::guide::feeds) start over.
     ///
@@ -259,14 +256,25 @@ impl Rebuild {
         let outer = &absolute(outer)?;
         outer.iter().try_for_each(|folder| files::check_empty(folder))?;
         let registry = Arc::new(self.thunks.into_registry()?);
-        let sources = Sources::open(&absolute(&self.sources)?)?;
-        let layout = layout_for(&sources, &genesis.first.members, is_embedded)?;
+        let scratch = outer[0].join(SCRATCH);
+        let (mut directories, sources) = Directories::open(&absolute(&self.sources)?, scratch.join("kept"))?;
+        let layout = layout_for(&sources, &directories, &genesis.first.members, is_embedded)?;
         // Opening makes an empty folder private, which it would not do with files in it.
         outer
             .iter()
             .try_for_each(|folder| folders::folder_when_free(folder).map(drop))?;
-        let scratch = outer[0].join(SCRATCH);
-        let gather = || replay::gather(&sources, &scratch, &registry, self.typed.as_deref());
+        let gather = || {
+            if directories.is_first_format {
+                return gather_first_format(&sources, &mut directories, &registry, self.typed.as_deref());
+            }
+            let program = Executable {
+                registry: &registry,
+                hash: machine::program(),
+                stamp: machine::build(),
+                boot: machine::boot(),
+            };
+            gather(&sources, &directories, program).map_err(|error| directories.explain(error))
+        };
         let gathered = thread::scope(|scope| {
             let evaluating = thread::Builder::new()
                 .stack_size(EVALUATION_STACK_BYTES)
@@ -274,12 +282,12 @@ impl Rebuild {
             evaluating.join().unwrap_or_else(|panic| resume_unwind(panic))
         });
         let copied = gathered.and_then(|mut gathered| {
-            let at = gathered.bounds[&GroupId::ROOT];
-            let may_have_lost =
-                !sources.are_majority() || !gathered.without_majority.is_empty() || gathered.cut_short.is_some();
-            gathered.end_subscriptions(may_have_lost, &registry)?;
+            let at = gathered.bound();
+            gathered.end_subscriptions(&sources, Hlc::from_unix_millis(wall().unix_millis()))?;
+            let states = std::mem::take(&mut gathered.states).into_iter();
+            let bounds = BTreeMap::from_iter(states.map(|(group, state)| (group, state.flushed())));
             for (folder, node) in folders.iter().zip(&genesis.first.members) {
-                gathered.copy_to(folder, *node, layout.as_ref())?;
+                seed_replica(&directories.gathered, bounds.clone(), folder, *node, layout.as_ref())?;
             }
             Ok((at, gathered))
         });
@@ -303,7 +311,7 @@ impl Rebuild {
             left_out: gathered.left_out,
             cut_short: gathered.cut_short,
             missing: sources.missing(),
-            members: sources.kept().members.clone(),
+            members: sources.kept().members().to_vec(),
             groups_without_majority: gathered.without_majority,
             torn: gathered.torn,
         })

@@ -2,28 +2,45 @@
 //! thunks.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use super::source::{Source, Sources};
-use crate::executor::{Journal, lacking};
+use super::sources::{RebuildError, Source, Sources};
+use crate::executor::{Decreed, EarlierResults, Journal, SerialExecutor, lacking};
 use crate::key::Value;
+use crate::record::Header;
 use crate::replica::Deployed;
-use crate::runtime::setup::failure::OpenError;
-use crate::runtime::setup::machine;
+use crate::replica::provenance::Provenance;
 use crate::store::StoreError;
+use crate::store::versions::DiskVersions;
+use crate::thunk::build::Build;
 use crate::thunk::{Effects, Registry, View};
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Abort, Outcome, ThunkId, Transaction};
-use plimsoll_core::internal::builds::{self, Build, Provenance};
+use crate::transaction::{Abort, ThunkId, Transaction};
+
+pub(super) type Executor = SerialExecutor<DiskVersions>;
+
+/// The program that rebuilds, and its machine.
+#[derive(Clone, Copy, Debug)]
+pub struct Executable<'a> {
+    /// Its thunks.
+    pub registry: &'a Arc<Registry>,
+    /// The hash of its file.
+    pub hash: u64,
+    /// What [`Deployed::of`] takes for the build of its thunks.
+    pub stamp: u64,
+    /// Identifies this boot of the machine, if that is possible.
+    pub boot: Option<u64>,
+}
 
 /// Why a record has no effects.
 pub(super) enum Unreplayed {
     /// The replay stops before it, for this reason.
     Stop(String),
-    Refused(OpenError),
+    Refused(RebuildError),
 }
 
 impl Unreplayed {
-    pub(super) fn reason_to_stop(self) -> Result<String, OpenError> {
+    pub(super) fn reason_to_stop(self) -> Result<String, RebuildError> {
         match self {
             Self::Stop(why) => Ok(why),
             Self::Refused(error) => Err(error),
@@ -35,6 +52,7 @@ impl Unreplayed {
 pub(super) struct Results<'a> {
     sources: &'a Sources,
     registry: &'a Registry,
+    decreed: Decreed,
     /// The journals of the replicas that are kept, and those of the others.
     own: BTreeMap<Timestamp, Value>,
     others: BTreeMap<Timestamp, Value>,
@@ -53,39 +71,42 @@ impl<'a> Results<'a> {
     pub(super) fn of(
         sources: &'a Sources,
         kept: &[&Source],
-        registry: &'a Registry,
+        program: Executable<'a>,
         above: Hlc,
     ) -> Result<Self, StoreError> {
+        let registry = &**program.registry;
+        let has_sound_source = sources.all().iter().any(|source| !source.recovered.has_quarantine());
         let (mut own, mut others) = (BTreeMap::new(), BTreeMap::new());
         for source in sources.all().iter().rev() {
-            let is_kept = kept.iter().any(|kept| kept.folder == source.folder);
+            let is_kept = kept.iter().any(|kept| kept.number == source.number);
+            // A replica that has diverged gives its results to nobody, unless it is all there is.
+            if source.recovered.has_quarantine() && has_sound_source {
+                continue;
+            }
             let journal = if is_kept { &mut own } else { &mut others };
-            journal.extend(Journal::read(&source.disk, above)?);
+            journal.extend(Journal::read(&*source.disk, above)?);
         }
         let (code, before) = (
-            Deployed::of(registry, machine::build()),
-            Deployed::load(&sources.kept().disk)?,
+            Deployed::of(registry, program.stamp),
+            Deployed::load(&*sources.kept().disk)?,
         );
         let mut as_node = registry.clone();
-        builds::set_build(&mut as_node, machine::program());
-        let all = sources.all().iter().map(|source| Provenance::load(&source.disk));
+        as_node.set_build(program.hash);
+        let all = sources.all().iter().map(|source| Provenance::load(&*source.disk));
         let all = all.collect::<Result<Vec<_>, _>>()?;
-        let is_own = |found: &Provenance| {
-            found
-                .program()
-                .is_some_and(|last| last.executable == machine::program())
-        };
+        let is_own = |found: &Provenance| found.program().is_some_and(|last| last.executable == program.hash);
         Ok(Self {
             sources,
             registry,
+            decreed: sources.decreed(),
             own,
             others,
             edited: code.edited_since(&before),
-            build: builds::build_of(&as_node),
+            build: as_node.build(),
             is_vouched: all.iter().any(Provenance::is_vouched),
-            is_of_earlier_release: all[0].is_of_earlier_release(&sources.kept().disk),
+            is_of_earlier_release: all[0].is_of_earlier_release(&*sources.kept().disk),
             provenances: all.into_iter().filter(is_own).collect(),
-            unjournalled_upto: sources.unjournalled_upto(),
+            unjournalled_upto: sources.unjournalled_upto(program.boot),
         })
     }
 
@@ -108,38 +129,27 @@ impl<'a> Results<'a> {
             || self.edited.contains(&transaction.submitted_thunk())
     }
 
-    pub(super) fn journalled(&self, at: Timestamp) -> Option<Effects> {
+    pub(super) fn in_any_journal(&self, at: Timestamp) -> Option<Effects> {
         Journal::effects_of(self.own.get(&at).or(self.others.get(&at))?)
     }
 
+    /// The effects of the next record of `executor`, whose thunk would see `view`.
     pub(super) fn effects(
         &self,
+        executor: &Executor,
         at: Timestamp,
         transaction: &Transaction,
         view: &dyn View,
     ) -> Result<Effects, Unreplayed> {
-        if let Some(void) = plimsoll_core::internal::fenced_out(transaction, view) {
-            return Ok(void);
+        if let Some(effects) = executor.recall((at, &Header::of(transaction)), self) {
+            return Ok(effects);
         }
-        let is_changed = self.is_changed(at, transaction);
-        // Another replica may have computed its result from a state that has diverged.
-        let journalled = self.own.get(&at).or(self.others.get(&at).filter(|_| is_changed));
-        let skipped = Effects {
-            outcome: Outcome::Aborted(Abort::Skipped),
-            writes: BTreeMap::new(),
-            cost: 0,
-        };
-        if self.sources.is_skipped(at) {
-            return Ok(skipped);
-        }
-        let logs = self.sources.all().iter().map(|source| &source.recovered);
-        let void = || builds::void((at, transaction), view, logs);
         let is_vouched = self.is_vouched && lacking(self.registry, transaction).is_none();
-        match journalled.and_then(Journal::effects_of).or_else(void) {
-            Some(effects) => Ok(effects),
-            None if is_changed && !is_vouched && at.hlc <= self.unjournalled_upto => Err(self.missing(transaction)),
-            None => Ok(self.registry.evaluate(transaction, at, view).unwrap_or(skipped)),
+        if self.is_changed(at, transaction) && !is_vouched && at.hlc <= self.unjournalled_upto {
+            return Err(self.missing(transaction));
         }
+        let evaluated = self.registry.evaluate(transaction, at, view);
+        Ok(evaluated.unwrap_or_else(|_| Effects::aborted(Abort::Skipped, 0)))
     }
 
     /// What follows from a record that other code may have answered.
@@ -161,5 +171,17 @@ impl<'a> Results<'a> {
         Unreplayed::Stop(format!(
             "the log has {found} (to keep it, give the directories of more members, or run this with {code})"
         ))
+    }
+}
+
+impl EarlierResults for Results<'_> {
+    fn decreed(&self, at: Timestamp, transaction: &Transaction) -> Option<Effects> {
+        self.decreed.effects(at, transaction)
+    }
+
+    fn journalled(&self, at: Timestamp, transaction: &Transaction) -> Option<Effects> {
+        // Another replica may have computed its result from a state that has diverged.
+        let of_others = || self.others.get(&at).filter(|_| self.is_changed(at, transaction));
+        Journal::effects_of(self.own.get(&at).or_else(of_others)?)
     }
 }

@@ -1,37 +1,27 @@
-//! Puts the state of a new database together: the versions of the replica that is kept, and the
-//! records above them.
+//! Replays the logs of a database without groups over the versions of the replica that is kept.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 
-use super::super::first_format;
-use super::files::{FLUSH_BYTES, bound, flush, open_copy};
-use super::results::{Results, Unreplayed};
-use super::source::{Cut, Sources};
-use super::{Gathered, groups};
-use crate::codec::Dialect;
+use super::results::{Executor, Unreplayed};
+use super::sources::{Cut, RebuildError, Sources};
+use super::states::{FLUSH_BYTES, Gathered, bound, flush};
 use crate::executor::Computed;
 use crate::id::GroupId;
-use crate::key::Key;
 use crate::replica::{DiskState, ReplicaState};
-use crate::runtime::setup::failure::OpenError;
-use crate::thunk::{Effects, Registry, View};
-use crate::time::{Hlc, Timestamp};
+use crate::thunk::Effects;
+use crate::time::Timestamp;
 use crate::transaction::{Record, Transaction};
 
-/// Puts the versions together within `scratch`. `typed` is for sources of format 1.
+/// Says what the next record of an executor does.
+type EffectsOf<'a> = &'a dyn Fn(&Executor, Timestamp, &Transaction) -> Result<Effects, Unreplayed>;
+
 pub(super) fn gather(
     sources: &Sources,
-    scratch: &Path,
-    registry: &Arc<Registry>,
-    typed: Option<&[Key]>,
-) -> Result<Gathered, OpenError> {
-    let (kept, mut folder) = (sources.kept(), scratch.join("kept"));
-    let mut state = open_copy(&kept.folder, &folder, registry)?;
-    if kept.groups > 0 {
-        return groups::gather(sources, state, folder, registry);
-    }
+    mut state: DiskState,
+    effects: EffectsOf<'_>,
+) -> Result<Gathered, RebuildError> {
+    let kept = sources.kept();
     let flushed = state.flushed();
     if let Some(ahead) = sources
         .all()
@@ -41,14 +31,14 @@ pub(super) fn gather(
         return Err(kept.fault(format!(
             "it lags so far that the log of {} no longer has the transactions in between; name that directory first, or \
              leave it out to give them up",
-            ahead.folder.display()
+            ahead.disk.path()
         )));
     }
     let mut records = sources.records(GroupId::ROOT, flushed);
     let hole = sources
         .hole(GroupId::ROOT, flushed)
         .filter(|(whole, _)| !sources.are_majority() && records.keys().any(|at| at.hlc > *whole));
-    let damage = sources.damage((GroupId::ROOT, &kept.members), flushed)?;
+    let damage = sources.damage((GroupId::ROOT, kept.members()), flushed)?;
     let (cut, logged) = (
         hole.map(|(whole, _)| Cut::at_hole(whole))
             .into_iter()
@@ -58,30 +48,12 @@ pub(super) fn gather(
     );
     records.retain(|at, _| cut.as_ref().is_none_or(|cut| at.hlc <= cut.after));
     let mut cut_short = cut.map(|cut| cut.why);
-    if kept.is_first_format {
-        let shapeless = Dialect::Shapeless.enter();
-        let evaluate = |at, transaction: &_, view: &dyn View| first_format::evaluate(registry, transaction, at, view);
-        replay(&mut state, &records, |at, transaction, view| {
-            evaluate(at, transaction, view).map_err(|why| Unreplayed::Refused(kept.fault(why)))
-        })?;
-        drop(shapeless);
-        folder = scratch.join("marked");
-        let logged = sources.records(GroupId::ROOT, Hlc::ZERO);
-        let is_typed = first_format::typed_rows(&state, &logged, typed).map_err(|why| kept.fault(why))?;
-        first_format::copy_marked(&state, &folder, is_typed)?;
-    } else {
-        let results = Results::of(sources, &[kept], registry, flushed)?;
-        if let Some((stop, why)) = replay(&mut state, &records, |at, transaction, view| {
-            results.effects(at, transaction, view)
-        })? {
-            records.retain(|at, _| *at < stop);
-            cut_short = Some(why);
-        }
+    if let Some((stop, why)) = replay(&mut state, &records, effects)? {
+        records.retain(|at, _| *at < stop);
+        cut_short = Some(why);
     }
-
     Ok(Gathered {
-        folder,
-        bounds: [(GroupId::ROOT, state.flushed())].into(),
+        states: [(GroupId::ROOT, state)].into(),
         replayed: records.len() as u64,
         left_out: (logged - records.len()) as u64,
         cut_short,
@@ -89,13 +61,13 @@ pub(super) fn gather(
     })
 }
 
-/// Applies records in their order, and flushes them. `effects` says what a thunk does. Returns the
+/// Applies records in their order, and flushes them. Returns the
 /// record before which it has stopped, if any, and why.
 fn replay(
     state: &mut DiskState,
     records: &BTreeMap<Timestamp, Arc<Record>>,
-    mut effects: impl FnMut(Timestamp, &Transaction, &dyn View) -> Result<Effects, Unreplayed>,
-) -> Result<Option<(Timestamp, String)>, OpenError> {
+    effects: EffectsOf<'_>,
+) -> Result<Option<(Timestamp, String)>, RebuildError> {
     let mut records = records.iter().peekable();
     while let Some(upto) = records.peek().map(|(at, _)| at.hlc) {
         let bound = bound(upto);
@@ -105,7 +77,7 @@ fn replay(
             let computed = match executor.compute_unevaluated(at, transaction) {
                 Some(computed) => computed,
                 None => {
-                    let found = effects(at, transaction, &executor.view(at));
+                    let found = effects(executor, at, transaction);
                     match found {
                         Ok(effects) => Computed::evaluated(at, transaction, effects),
                         Err(unreplayed) => {

@@ -6,30 +6,22 @@
 //! group gets it from the log of a partner.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use plimsoll_core::internal::builds::Active;
-use plimsoll_core::internal::groups::rests_on_other;
-use plimsoll_core::internal::{is_cut_off, next_by};
-
-use super::Gathered;
-use super::files::{FLUSH_BYTES, bound, failed, open_copy, raise};
-use super::results::{Results, Unreplayed};
-use super::source::{Cut, Source, Sources};
-use crate::executor::Participant;
-use crate::groups::{Forget, Given, GroupSet, Layout, Route};
+use super::results::{Executable, Executor, Results, Unreplayed};
+use super::sources::{Cut, RebuildError, Source, Sources};
+use super::states::{FLUSH_BYTES, Gathered, Workspace, bound, flush, open_copy, raise};
+use crate::executor::{Computed, Participant};
+use crate::groups::{Forget, Given, GroupSet, Layout, Note, Route};
 use crate::handoff::Batch;
 use crate::id::GroupId;
 use crate::protocol::Recovered;
 use crate::quorum::majority;
 use crate::replica::{DiskState, ReplicaState};
-use crate::runtime::setup::failure::OpenError;
-use crate::runtime::setup::group_folders::group_folder;
+use crate::thunk::build::Active;
 use crate::thunk::{Effects, Registry, View};
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Abort, Outcome, Record, Transaction};
+use crate::transaction::{Abort, Footprint, Outcome, Record, Transaction};
 
 /// The replica of a group that is being rebuilt.
 struct Group<'a> {
@@ -55,21 +47,21 @@ impl<'a> Group<'a> {
     fn open(
         sources: &'a Sources,
         (id, layout): (GroupId, &Arc<Layout>),
-        folder: &Path,
+        workspace: &dyn Workspace,
         registry: &Arc<Registry>,
-    ) -> Result<Self, OpenError> {
+    ) -> Result<Self, RebuildError> {
         let (log, number) = (sources.log(id), id.number());
         let members = log.members().unwrap_or(layout.members(id));
-        let is_member = |source: &Source| members.contains(&source.identity.node);
+        let is_member = |source: &Source| members.contains(&source.node);
         let mut holders = Vec::from_iter(sources.all().iter().filter(|source| source.holds(id)));
         // A learner that has no snapshot yet would pass for an empty group.
         holders.retain(|source| is_member(source) || !source.recovered.is_new(id));
-        holders.sort_by_key(|source| !is_member(source));
+        holders.sort_by_key(|source| (source.has_diverged(id), !is_member(source)));
         let voters = BTreeSet::from_iter(
             holders
                 .iter()
                 .filter(|source| is_member(source))
-                .map(|source| source.identity.node),
+                .map(|source| source.node),
         );
         let has_majority = voters.len() >= majority(members.len());
         let covered = holders
@@ -77,8 +69,7 @@ impl<'a> Group<'a> {
             .map(|source| source.recovered.of(id).highest_covered())
             .max();
         for source in holders {
-            let own = group_folder(folder, number);
-            let state = open_copy(&group_folder(&source.folder, number), &own, registry)?;
+            let state = open_copy(workspace, source, id, registry)?;
             if Some(state.flushed()) >= covered {
                 return Ok(Self {
                     source,
@@ -90,41 +81,49 @@ impl<'a> Group<'a> {
                     has_majority,
                 });
             }
-            drop(state);
-            fs::remove_dir_all(&own).map_err(failed(&own, "remove it"))?;
         }
         Err(sources.kept().fault(format!("no directory that was given has all of group {number}, which is stored on {members:?}; give `plimsoll rebuild` \
              the directories of all surviving nodes, or restore a backup")))
     }
 }
 
-/// Puts the groups together within `folder`, which has the root group's versions.
+/// Puts the groups together in the workspace, which has the root group's versions.
 pub(super) fn gather(
     sources: &Sources,
     mut root: DiskState,
-    folder: PathBuf,
-    registry: &Arc<Registry>,
-) -> Result<Gathered, OpenError> {
+    workspace: &dyn Workspace,
+    program: Executable<'_>,
+) -> Result<Gathered, RebuildError> {
     let kept = sources.kept();
     let layout = Arc::new(match (&kept.layout, root.executor().group_map()) {
         (Some(layout), _) => layout.clone(),
-        (None, Some(map)) => Layout::new(map, |_| kept.members.clone())?,
+        (None, Some(map)) => {
+            Layout::new(map, |_| kept.members().to_vec()).map_err(|error| kept.fault(error.to_string()))?
+        }
         (None, None) => {
             return Err(kept.fault("it has never stored the map of its groups; open it and shut it down first"));
         }
     });
-    let open = |id| Ok((id, Group::open(sources, (id, &layout), &folder, registry)?));
+    // Only fronts store the map, and the new ones all begin with these versions.
+    if root.executor().group_map().is_none() {
+        let batch = bound(root.flushed().next());
+        let mut run = root.executor().begin(&batch);
+        root.apply(&mut run, Computed::of_map(layout.map(), root.flushed()));
+        root.finish(run)?;
+        flush(&mut root, 0)?;
+    }
+    let open = |id| Ok((id, Group::open(sources, (id, &layout), workspace, program.registry)?));
     let mut groups = layout
         .map()
         .all()
         .iter()
         .map(open)
-        .collect::<Result<Groups<'_>, OpenError>>()?;
+        .collect::<Result<Groups<'_>, RebuildError>>()?;
     let lowest = groups.values().map(|group| group.began).min().unwrap_or_default();
     let mut results = Results::of(
         sources,
         &Vec::from_iter(groups.values().map(|group| group.source)),
-        registry,
+        program,
         lowest,
     )?;
     let (mut records, tenures) = (BTreeMap::<_, (_, GroupSet)>::new(), sources.log(GroupId::ROOT));
@@ -139,7 +138,6 @@ pub(super) fn gather(
     let damage = groups.values().filter_map(|group| group.damage.clone());
     let mut cut = damage.chain(first_hole(sources, &groups)?).min();
     let mut gathered = Gathered {
-        folder,
         without_majority: groups
             .iter()
             .filter(|(_, group)| !group.has_majority)
@@ -185,10 +183,10 @@ pub(super) fn gather(
         .values()
         .map(|group| group.began)
         .fold(last.max(root.flushed()), Hlc::max);
-    let states = groups.iter_mut().map(|(id, group)| (*id, &mut group.state));
-    for (id, state) in states.chain([(GroupId::ROOT, &mut root)]) {
+    gathered.states = groups.into_iter().map(|(id, group)| (id, group.state)).collect();
+    gathered.states.insert(GroupId::ROOT, root);
+    for state in gathered.states.values_mut() {
         raise(state, end, 0)?;
-        gathered.bounds.insert(id, end);
     }
     Ok(gathered)
 }
@@ -211,7 +209,7 @@ fn replay(
         route
             .participants
             .iter()
-            .any(|id| groups[&id].source.folder != group.source.folder)
+            .any(|id| groups[&id].source.number != group.source.number)
     };
     if is_supplied
         || due
@@ -226,8 +224,10 @@ fn replay(
     };
     // All groups get the same effects, even of a thunk that is not deterministic.
     let mut effects = None;
-    let is_whole = apply(groups, due, &batch, |transaction, view| {
-        let found = effects.take().unwrap_or_else(|| results.effects(at, transaction, view));
+    let is_whole = apply(groups, due, &batch, |executor, transaction, view| {
+        let found = effects
+            .take()
+            .unwrap_or_else(|| results.effects(executor, at, transaction, view));
         // The runner has to fetch first.
         effects = Some(found).filter(|_| !view.is_abandoned());
         effects.as_ref()?.as_ref().ok().cloned()
@@ -252,7 +252,7 @@ fn replay(
     let may_differ = effects
         .transpose()?
         .filter(|effects| !is_overtaken_switch(effects))
-        .is_some_and(|effects| match results.journalled(at) {
+        .is_some_and(|effects| match results.in_any_journal(at) {
             _ if results.is_changed(at, &record.transaction) => is_supplied,
             Some(before) => is_flushed && before != effects,
             None => is_flushed && is_supplied,
@@ -275,7 +275,7 @@ fn apply(
     groups: &mut Groups<'_>,
     due: GroupSet,
     batch: &Batch,
-    mut run: impl FnMut(&Transaction, &dyn View) -> Option<Effects>,
+    mut run: impl FnMut(&Executor, &Transaction, &dyn View) -> Option<Effects>,
 ) -> bool {
     let (at, mut is_whole) = (batch.records[0].0, true);
     for (_, group) in groups.iter_mut().filter(|(id, _)| due.contains(**id)) {
@@ -295,9 +295,8 @@ fn apply(
             is_whole &= !is_lost;
             participant.receive(giver, at, if is_lost { Given::Absent } else { given });
         }
-        if let Some(computed) = next_by(participant, state.executor(), |_, transaction, view| {
-            run(transaction, view)
-        }) {
+        let executor = state.executor();
+        if let Some(computed) = participant.next_by(executor, |_, transaction, view| run(executor, transaction, view)) {
             state.apply(&mut state.executor().begin(&bound(at.hlc)), computed);
         }
         drop(participant.take_ended());
@@ -311,7 +310,7 @@ fn apply(
 }
 
 /// The bound behind which some group would be replayed across a hole. All groups stop there.
-fn first_hole(sources: &Sources, groups: &Groups<'_>) -> Result<Option<Cut>, OpenError> {
+fn first_hole(sources: &Sources, groups: &Groups<'_>) -> Result<Option<Cut>, RebuildError> {
     let holes = groups
         .iter()
         .filter(|(_, group)| !group.has_majority)
@@ -334,4 +333,21 @@ fn first_hole(sources: &Sources, groups: &Groups<'_>) -> Result<Option<Cut>, Ope
         }
         hole => Ok(hole.map(|(whole, ..)| Cut::at_hole(whole))),
     }
+}
+
+/// Whether the decrees in a log make a record at this timestamp void.
+fn is_cut_off(log: &Recovered, at: Timestamp) -> bool {
+    let end = log.decrees().find(|decree| decree.start >= at.hlc);
+    let is_unseated = || {
+        log.decrees()
+            .last()
+            .is_some_and(|last| !last.membership().is_coordinator(at.node))
+    };
+    end.map_or_else(is_unseated, |end| at.hlc > end.cut_of(at.node))
+}
+
+/// Whether `word` is the result of a runner that may have had other values of `partner` than
+/// `given`.
+fn rests_on_other(word: &Given, (partner, given): (GroupId, &Given), footprint: &Footprint) -> bool {
+    matches!(word.note(), Some(Note::Ran(ran)) if !ran.inputs.contains(&(partner, given.hash_of(footprint))))
 }

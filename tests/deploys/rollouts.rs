@@ -9,13 +9,14 @@ use plimsoll::prelude::*;
 use plimsoll::protocol::node::Standing;
 use plimsoll::role::{Client, Scope};
 use plimsoll::runtime::BuildStatus;
-use plimsoll::thunk::Registry;
+use plimsoll::thunk::{Level, Registry};
 use plimsoll::transaction::ThunkId;
 use plimsoll_core::internal::builds::{self, Active, Called};
 use serde::{Deserialize, Serialize};
 
 use super::clusters::node;
 use super::ledger::{BALANCES, balance, soon};
+use super::levels::{begun_at, level};
 use crate::loopback::{Cluster, PATIENCE};
 
 fn charge(tx: &mut Evaluation<'_>, cents: u64) -> Result<u64, Abort> {
@@ -403,14 +404,24 @@ impl<const FIRST_ROW: u64> Thunk for Visit<FIRST_ROW> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_gets_its_first_outcome_although_its_thunk_declares_other_keys() {
-    let cluster = Cluster::new("other-keys", 3);
-    let nodes = super::clusters::three(&cluster, |node| node.build_name("a").thunk::<Visit<100>>()).await;
+    retry_with_other_keys(&Cluster::new("other-keys", 3)).await;
+}
+
+/// Its ids have their homes by key, as for a minute after every rise to level 5.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_with_other_keys_gets_its_first_outcome_soon_after_an_upgrade() {
+    retry_with_other_keys(&begun_at("other-keys", plimsoll_core::internal::level(4), 3)).await;
+}
+
+async fn retry_with_other_keys(cluster: &Cluster) {
+    let nodes = super::clusters::three(cluster, |node| node.build_name("a").thunk::<Visit<100>>()).await;
+    soon(async || (level(&nodes[0]).await == Level::CURRENT).then_some(())).await;
     let mut ids = Vec::new();
     for user in 0..12 {
         ids.push(nodes[0].submit(&Visit::<100>(user)).await.unwrap().id);
     }
     join_all(nodes.into_iter().map(Plimsoll::shutdown)).await;
-    let nodes = super::clusters::three(&cluster, |node| node.build_name("b").thunk::<Visit<200>>()).await;
+    let nodes = super::clusters::three(cluster, |node| node.build_name("b").thunk::<Visit<200>>()).await;
     for (user, id) in (0..).zip(ids) {
         assert_eq!(nodes[1].submit_as(id, &Visit::<200>(user)).await.unwrap().output, 100);
     }

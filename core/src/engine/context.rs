@@ -1,7 +1,8 @@
 //! What every part of the engine may see of its process, and ask of it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -21,6 +22,10 @@ use crate::thunk::build::{Active, Build};
 use crate::thunk::{Level, Registry};
 use crate::time::{Hlc, Monotonic, Now, Timestamp};
 use crate::transaction::Transaction;
+
+/// A member that has not repeated for this long that it cannot evaluate has recovered. It exceeds
+/// the time between the steps of an idle node.
+const UNFIT_FOR: Duration = Duration::from_secs(3);
 
 /// The protocol's state, and the facts about the process that several parts rely on.
 #[derive(Debug)]
@@ -42,6 +47,8 @@ pub(crate) struct Context {
     pub(crate) first_level: Level,
     /// The members that have sent nothing since this start, or since they were last found silent.
     pub(crate) unheard: BTreeSet<NodeId>,
+    /// When each member, this one included, has last said that it cannot evaluate.
+    unfit: BTreeMap<NodeId, Monotonic>,
     /// The number of the last request to the host.
     requests: u64,
 }
@@ -56,6 +63,8 @@ pub(crate) struct Start {
     pub(crate) is_alone: bool,
     /// Whether the process before it may have lost its last results.
     pub(crate) has_doubt: bool,
+    /// Whether earlier processes have left records that this one must not evaluate.
+    pub(crate) has_stops: bool,
 }
 
 /// The arguments of one step of the engine.
@@ -85,6 +94,7 @@ impl Context {
                 highest_record,
                 is_alone: root.all_members() == [root.id()],
                 has_doubt: false,
+                has_stops: false,
             },
             first_level: Level::OLDEST,
             unheard: root
@@ -100,6 +110,7 @@ impl Context {
             findings: Arc::default(),
             applied: Applied::default(),
             active: None,
+            unfit: BTreeMap::new(),
             requests: 0,
         }
     }
@@ -166,13 +177,31 @@ impl Context {
         self.unheard = members.filter(|member| !self.hears(*member, now)).collect();
     }
 
-    /// Those of `nodes` that are live and run `build`.
+    pub(crate) fn note_fitness(&mut self, member: NodeId, is_fit: bool, now: Monotonic) {
+        if is_fit {
+            self.unfit.remove(&member);
+        } else {
+            self.unfit.insert(member, now);
+        }
+    }
+
+    /// Whether a node is live, and nothing of its own keeps it from evaluating. This decides
+    /// when to propose and whom new records trust, but never whose consent a voiding needs.
+    pub(crate) fn can_evaluate(&self, node: NodeId, now: Monotonic) -> bool {
+        self.hears(node, now)
+            && self
+                .unfit
+                .get(&node)
+                .is_none_or(|said_at| now.since(*said_at) >= UNFIT_FOR)
+    }
+
+    /// Those of `nodes` that have `build`, and can evaluate.
     pub(crate) fn running(&self, build: Build, nodes: &[NodeId], now: Monotonic) -> impl Iterator<Item = NodeId> {
-        let runs = move |node: &NodeId| self.root.build_of(*node) == Some(build) && self.hears(*node, now);
+        let runs = move |node: &NodeId| self.root.build_of(*node) == Some(build) && self.can_evaluate(*node, now);
         nodes.iter().copied().filter(runs)
     }
 
-    /// Whether every group has a live member that runs `build`.
+    /// Whether every group has a member that is [running](Self::running) `build`.
     pub(crate) fn can_serve(&self, build: Build, now: Monotonic) -> bool {
         self.owners()
             .all(|(_, node)| self.running(build, &node.membership().members, now).next().is_some())

@@ -99,6 +99,12 @@ impl<C> Inspection<'_, C> {
         let sizes = meters.table_sizes.lock().unwrap_or_else(PoisonError::into_inner);
         sizes.values().for_each(|of_group| status.tables.join(of_group));
         status.add_groups(&cx.host, node, long, now);
+        if self.deploys.stuck.lets_deploy_go_on()
+            && matches!(status.standing, Standing::Serving | Standing::Behind { .. })
+        {
+            status.standing = Standing::Serving;
+            return status;
+        }
         if let Some(standing) = self.deploys.standing(cx, &status.standing, now.monotonic) {
             status.standing = standing;
         }

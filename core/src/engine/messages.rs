@@ -144,6 +144,8 @@ pub enum Work {
     Relieve,
     /// Report the first jobs of these groups that are due before this time.
     Agenda(Hlc, Vec<GroupId>),
+    /// Makes the results durable that were copied while this record is awaited.
+    SyncJournal(Timestamp),
 }
 
 /// A task for the replica of one group, which may be the root group.
@@ -437,6 +439,8 @@ pub enum Report {
     Trial(RequestId, Box<Trial>),
     /// Healing has made progress, or is needed.
     Repair(RepairReport),
+    /// [`Work::SyncJournal`] has succeeded.
+    JournalSynced(Timestamp),
 }
 
 impl Report {

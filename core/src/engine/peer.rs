@@ -74,6 +74,10 @@ pub(crate) enum DeployMessage {
     Vacancy(Vacancy),
     /// This call has crashed the sender, which has never answered it.
     Poisoned(Timestamp),
+    /// Whether the sender can evaluate. It repeats that it cannot, and says once that it can again.
+    Fit(bool),
+    /// The sender has the active build, and does not get past this record of a group.
+    Stuck(GroupId, Timestamp),
 }
 
 impl From<DeployMessage> for PeerMessage {

@@ -4,11 +4,12 @@
 //! lets every part do what is due, and publishes the result.
 
 mod frames;
+mod submissions;
 
 use std::sync::{Arc, Mutex};
 
 use super::admission::Admission;
-use super::admission::claims::{ClaimStep, check_partitions};
+use super::admission::claims::check_partitions;
 use super::admission::relay::answer_of;
 use super::admission::resources::Resources;
 use super::call::{Answer, Call, Caller};
@@ -17,21 +18,20 @@ use super::context::{Context, Step};
 use super::evaluation::Evaluation;
 use super::evaluation::watchdog::Watchdog;
 use super::inspection::{Inspection, Meters};
-use super::jobs::{JobStep, Jobs};
+use super::jobs::Jobs;
 use super::log::durability::Durability;
 use super::messages::{Effect, Input, Prices, Question, Report, Task, Work};
 use super::observer::{Observer, show};
 use super::peer::Frame;
 use super::policy::Policy;
 use super::quota::gate::Gate;
-use super::reader::dry_run_answer;
 use super::reader::inquiry::Inquiry;
 use super::reads::publication::Publication;
-use super::reads::trials::{Asker, Ended, touched};
 use super::reads::{Reads, dry_run_request};
 use super::repair::Repair;
 use super::rollout::builds::Rollout;
 use super::rollout::code::CodeWatch;
+use super::rollout::fitness::Own;
 use super::rollout::following::own_exposure;
 use super::rollout::levels::Levels;
 use super::rollout::{Deploys, release_journal};
@@ -46,7 +46,6 @@ use crate::replica::ReplicaState;
 use crate::thunk::build::Build;
 use crate::thunk::{Level, Registry};
 use crate::time::{Hlc, Monotonic, Now};
-use crate::transaction::Transaction;
 
 /// Drives one process.
 #[derive(Debug)]
@@ -108,6 +107,7 @@ impl<C: Caller> Engine<C> {
         let (cx, shared) = (&mut self.cx, worker.shared());
         worker.findings.raise_to(cx.level());
         (cx.pipeline, cx.findings) = (worker.pipeline(), Arc::clone(&worker.findings));
+        cx.start.has_stops = cx.pipeline.notes().deadly().next().is_some();
         cx.start.has_doubt = own_exposure(cx).doubtful_upto > cx.start.highest_record;
         self.evaluation.watchdog = Watchdog::over(worker.pipeline());
         self.callers.answers = Arc::clone(shared.answers());
@@ -351,7 +351,7 @@ impl<C: Caller> Engine<C> {
                 transaction,
                 ticket,
                 partition,
-            } => return self.enter(Waiting::Submit(caller, ticket, at), transaction, partition),
+            } => return self.on_submission(step, Waiting::Submit(caller, ticket, at), transaction, partition),
             Call::Change(change) => {
                 let request = callers.wait(cx, Waiting::Change(caller));
                 return Some(protocol::Input::Change { request, change });
@@ -395,29 +395,6 @@ impl<C: Caller> Engine<C> {
         None
     }
 
-    /// Returns the input that submits a transaction, unless it needs claims first.
-    fn enter(
-        &mut self,
-        waiting: Waiting<C>,
-        mut transaction: Transaction,
-        partition: Option<u64>,
-    ) -> Option<protocol::Input> {
-        self.deploys.builds.stamp(&self.cx, &mut transaction);
-        let request = self.callers.wait(&mut self.cx, waiting);
-        let mut transaction = self
-            .admission
-            .claiming
-            .enter(&self.cx, request, transaction, partition)?;
-        self.deploys.builds.trusting.mark(&self.cx, &mut transaction);
-        Some(protocol::Input::Submit { request, transaction })
-    }
-
-    /// Submits a transaction of the engine's own.
-    fn submit(&mut self, waiting: Waiting<C>, transaction: Transaction) {
-        let input = self.enter(waiting, transaction, None);
-        self.cx.inputs.extend(input.map(HostInput::Node));
-    }
-
     fn on_report(&mut self, step: &mut Step<'_, C>, report: Report) {
         let (cx, now) = (&mut self.cx, step.now.monotonic);
         self.deploys.builds.on_applied(cx);
@@ -441,12 +418,15 @@ impl<C: Caller> Engine<C> {
             }
             Report::Agenda(agenda) => self.jobs.on_agenda(agenda, now),
             Report::Repair(report) => self.repair.on_event(cx, report.0, step.now, step.effects),
+            Report::JournalSynced(awaited) => self.deploys.stuck.on_synced(awaited),
             Report::Closed => {}
         }
     }
 
     fn on_news(&mut self, step: &mut Step<'_, C>, mut news: Vec<(GroupId, News)>, mut prices: Prices) {
         let now = step.now.monotonic;
+        let is_following = self.cx.follows(self.cx.id());
+        self.cx.root.note_following(is_following);
         loop {
             let (parts, rest) = ((&mut self.callers, &mut self.jobs), (&mut news, &mut prices));
             if let Some(input) = self.evaluation.on_news(&self.cx, parts, rest, now) {
@@ -483,7 +463,13 @@ impl<C: Caller> Engine<C> {
         if let Some((level, raise)) = self.levels.next_raise(&self.cx, now) {
             self.submit(Waiting::Raise(level), raise);
         }
-        if let Some(proposals) = self.deploys.tend(&mut self.cx, now, step.effects) {
+        let own = Own {
+            admission: &self.admission,
+            log: &self.log,
+            healing: &self.repair.healing,
+            watchdog: &self.evaluation.watchdog,
+        };
+        if let Some(proposals) = self.deploys.tend(&mut self.cx, own, now, step.effects) {
             if let Some(switch) = proposals.switch {
                 self.submit(Waiting::Switch, switch);
             }
@@ -494,57 +480,6 @@ impl<C: Caller> Engine<C> {
             }
         }
         self.reads.inquiries.tend(&mut self.cx, at, step.effects);
-    }
-
-    /// Takes the next steps of jobs and claims, which any reply of the host can make due.
-    fn tend_submissions(&mut self, step: &mut Step<'_, C>) {
-        let (cx, now) = (&self.cx, step.now);
-        let has_capacity = |group| self.admission.has_capacity(cx, &self.log, group, now);
-        for next in self.jobs.tend(cx, now, has_capacity) {
-            match next {
-                JobStep::Submit(attempt, transaction) => self.submit(Waiting::Job(attempt), transaction),
-                JobStep::DryRun(attempt, at, transaction) => {
-                    self.begin_trial(step, Asker::Job(attempt), (at, transaction))
-                }
-                JobStep::Ask(work) => step.emit(Effect::Work(work)),
-            }
-        }
-        while let Some((request, next)) = self.admission.claiming.next(&self.cx) {
-            match next {
-                ClaimStep::DryRun(at, transaction) => self.begin_trial(step, Asker::Claims(request), (at, transaction)),
-                ClaimStep::Submit(mut transaction) => {
-                    self.deploys.builds.trusting.mark(&self.cx, &mut transaction);
-                    let (cx, callers) = (&mut self.cx, &self.callers);
-                    if let Err(refusal) = self.admission.submit_claimed(cx, callers, request, transaction) {
-                        self.on_reply(step, request, Reply::Refused(refusal));
-                    }
-                }
-            }
-        }
-    }
-
-    fn begin_trial(&mut self, step: &mut Step<'_, C>, asker: Asker<C>, (at, transaction): (Hlc, Transaction)) {
-        let trials = &mut self.reads.trials;
-        trials.begin(&mut self.cx, asker, (at, transaction.into()), step.now, step.effects);
-    }
-
-    fn on_trial_ended(&mut self, step: &mut Step<'_, C>, (asker, result): Ended<C>) {
-        match asker {
-            Asker::Caller(caller) => {
-                let answer = result.map(|tried| dry_run_answer(&self.callers.answers, caller.share(), Ok(tried)));
-                step.answer(caller, answer.unwrap_or_else(|refusal| refusal));
-            }
-            Asker::Job(attempt) => self.jobs.on_dry_run(*attempt, result.map(touched), step.now.monotonic),
-            Asker::Claims(request) => {
-                if let Some(reply) = self
-                    .admission
-                    .claiming
-                    .on_dry_run(&self.cx, request, result.map(touched))
-                {
-                    self.on_reply(step, request, reply);
-                }
-            }
-        }
     }
 
     /// Gives the host an input as a part of its present step, which it may end.
@@ -619,9 +554,13 @@ impl<C: Caller> Engine<C> {
     /// Passes the host's tasks on, and those for the worker as one step of it.
     fn hand_out(&mut self, step: &mut Step<'_, C>, all: impl IntoIterator<Item = (GroupId, host::Task)>) {
         let (cx, now, mut tasks) = (&mut self.cx, step.now.monotonic, Vec::new());
+        let mut looked_up = Vec::new();
         for (group, task) in all {
             match task {
                 host::Task::Inquired(id, question) => step.emit(Effect::Ask(Question::Inquired(group, id, question))),
+                host::Task::Informed(inquiry, answer) if self.admission.retries.has(inquiry) => {
+                    looked_up.extend(self.admission.retries.on_informed(cx, inquiry, group, &answer));
+                }
                 host::Task::Informed(request, answer) => {
                     let (inquiries, answers) = (&mut self.reads.inquiries, &self.callers.answers);
                     if let Some((caller, answer)) = inquiries.on_informed((request, group), &answer, answers, now) {
@@ -643,6 +582,9 @@ impl<C: Caller> Engine<C> {
         if !tasks.is_empty() {
             let behind = self.log.mark();
             step.emit(Effect::Work(Work::Tasks { tasks, behind }));
+        }
+        for one in looked_up {
+            self.on_looked_up(step, one);
         }
     }
 

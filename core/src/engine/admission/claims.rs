@@ -15,7 +15,7 @@ use crate::protocol::{Refusal, Reply};
 use crate::record::{Header, Kind, Submitted, stamp};
 use crate::table::range_of;
 use crate::thunk::job::MAINTENANCE_PREFIX;
-use crate::thunk::{Level, Wrapped};
+use crate::thunk::{Level, Resolve, Restoring, Wrapped};
 use crate::time::Hlc;
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction};
 
@@ -121,6 +121,10 @@ impl Claiming {
             assert!(self.calls.insert(request, call).is_none(), "{request:?} is new");
             self.due.push_back(request);
             return None;
+        }
+        if Resolve::is(&transaction.thunk) && cx.level() >= Level::RESOLVES_AFTER_RESTORE {
+            transaction.footprint = transaction.footprint.read(Restoring::key());
+            return Some(transaction);
         }
         // Built-in thunks are alike in all builds, and their records hold what they write.
         if cx.level() >= Level::CLAIMS && submitted.is_declared_by_program() {

@@ -6,6 +6,7 @@ pub(crate) mod claims;
 pub(crate) mod homes;
 pub(crate) mod relay;
 pub(crate) mod resources;
+pub(crate) mod retries;
 pub(crate) mod vitals;
 
 use super::call::{Call, Caller};
@@ -23,6 +24,7 @@ use claims::Claiming;
 use homes::Homes;
 use relay::Relay;
 use resources::Resources;
+use retries::Retries;
 use vitals::Vitals;
 
 #[derive(Debug)]
@@ -31,6 +33,7 @@ pub(crate) struct Admission<C> {
     pub(crate) vitals: Vitals,
     pub(crate) relay: Relay<C>,
     pub(crate) claiming: Claiming,
+    pub(crate) retries: Retries,
     homes: Homes,
 }
 
@@ -41,12 +44,18 @@ impl<C: Caller> Admission<C> {
             vitals: Vitals::default(),
             relay: Relay::new(),
             claiming: Claiming::default(),
+            retries: Retries::default(),
             homes: Homes::default(),
         }
     }
 
     pub(crate) fn wake_at(&self) -> Monotonic {
-        self.resources.wake_at().min(self.relay.wake_at())
+        let wake_at = self.resources.wake_at().min(self.relay.wake_at());
+        if self.retries.is_idle() {
+            wake_at
+        } else {
+            wake_at.min(self.retries.wake_at())
+        }
     }
 
     /// Returns the call, unless it is relayed, refused or held back.

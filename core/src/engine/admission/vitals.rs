@@ -46,6 +46,10 @@ impl Vitals {
         awaited.map_or(Duration::ZERO, |(_, since)| now.monotonic.since(since))
     }
 
+    pub(crate) fn has_hung_disk(&self, log: &Durability, now: Now) -> bool {
+        self.sync_wait(log, now) >= HANGS_AFTER
+    }
+
     /// By how much the replica is behind, if it is.
     pub(crate) fn behind_by(&self, cx: &Context, log: &Durability, now: Now) -> Option<Duration> {
         let ((slowest, lag), wait) = (slowest(cx, now), self.sync_wait(log, now));

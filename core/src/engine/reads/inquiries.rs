@@ -100,9 +100,15 @@ impl<C: Caller> GroupInquiries<C> {
     }
 
     fn begin_round(&mut self, call: Pending<C>) {
-        self.rounds += 1;
+        let round = self.next_round();
         self.wake_at = self.wake_at.min(call.due_at);
-        self.calls.insert(RequestId(self.rounds), call);
+        self.calls.insert(round, call);
+    }
+
+    /// A number under which the host has got no inquiry yet.
+    pub(crate) fn next_round(&mut self) -> RequestId {
+        self.rounds += 1;
+        RequestId(self.rounds)
     }
 
     /// Asks the questions that are due, and answers the calls whose groups are unavailable.

@@ -70,6 +70,11 @@ impl Healing {
         self.conditions().any(|one| one.blocked.is_some() && !one.is_lost)
     }
 
+    /// Whether a replica has no rows until it gets a snapshot.
+    pub(crate) fn has_lost_store(&self) -> bool {
+        self.conditions().any(|one| one.is_lost)
+    }
+
     pub(crate) fn note_log_damage(&mut self, cx: &Context) {
         self.is_log_damaged = cx.damage().archive().is_some_and(|log| log.is_damaged());
     }

@@ -4,7 +4,7 @@
 //! the simulator.
 
 mod catch_up;
-mod healing;
+pub(crate) mod healing;
 mod retention;
 mod scrubbing;
 

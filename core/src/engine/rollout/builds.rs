@@ -205,7 +205,7 @@ impl Builds {
         let peers = cx.running(own, &cx.root.membership().members, now.monotonic);
         let rank = peers.filter(|node| *node < cx.id()).count();
         let due_at = *self.switch_at.get_or_insert(now.monotonic.plus(STAGGER * rank as u32));
-        let due_at = due_at.plus(STAGGER * self.takeover.rank(cx, own) as u32);
+        let due_at = due_at.plus(STAGGER * self.takeover.rank(cx, own, now.monotonic) as u32);
         let due_at = if may_be_outdated(cx, own) {
             due_at.plus(DECLARATIONS_WITHIN)
         } else {
@@ -288,7 +288,7 @@ impl Rollout {
     pub(crate) fn of(cx: &Context, now: Monotonic) -> Self {
         let groups = || cx.owners().map(|(_, node)| &node.membership().members);
         let evaluators = |members: &[NodeId], must_be_live: bool| {
-            let counts = |member: &&NodeId| !cx.follows(**member) && (!must_be_live || cx.hears(**member, now));
+            let counts = |member: &&NodeId| !cx.follows(**member) && (!must_be_live || cx.can_evaluate(**member, now));
             members.iter().filter(counts).count()
         };
         let members = cx.root.all_members().into_iter();

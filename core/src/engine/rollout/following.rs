@@ -42,8 +42,8 @@ struct Source {
 #[derive(Debug, Default)]
 pub(crate) struct Following {
     pub(super) wanted: BTreeMap<GroupId, Wanted>,
-    /// The calls that have crashed this node, whose results another one may have.
-    pub(super) crashed: BTreeMap<GroupId, (Timestamp, Build)>,
+    /// The calls before which this node has stopped, whose results another one may have.
+    pub(super) stopped: BTreeMap<GroupId, (Timestamp, Build)>,
     sources: BTreeMap<NodeId, Source>,
     /// The requests of followers that the journal cannot answer yet.
     held: BTreeMap<NodeId, ResultsWanted>,
@@ -63,10 +63,6 @@ impl Following {
         now: Now,
         effects: &mut Vec<Effect<C>>,
     ) {
-        // A replica that may be wrong tells nothing of its state.
-        if cx.nodes().any(|(_, node)| node.quarantine().is_some()) {
-            return;
-        }
         if wanted.incarnation != cx.root.run() {
             wanted.from = JournalCursor::default();
         }
@@ -133,7 +129,7 @@ impl Following {
     pub(super) fn tend<C>(&mut self, cx: &Context, now: Now, effects: &mut Vec<Effect<C>>) {
         self.held
             .retain(|to, wanted| !send_results(cx, *to, *wanted, now, effects));
-        if self.wanted.is_empty() && self.crashed.is_empty() && cx.applied.awaited.is_empty() {
+        if self.wanted.is_empty() && self.stopped.is_empty() && cx.applied.awaited.is_empty() {
             return;
         }
         self.note_wanted(cx, now.monotonic);
@@ -155,7 +151,7 @@ impl Following {
 
     fn note_wanted(&mut self, cx: &Context, now: Monotonic) {
         let (before, journal) = (std::mem::take(&mut self.wanted), cx.journal());
-        for (&group, &(at, build)) in self.crashed.iter().chain(&cx.applied.awaited) {
+        for (&group, &(at, build)) in self.stopped.iter().chain(&cx.applied.awaited) {
             let record = cx
                 .nodes()
                 .find(|(of, _)| *of == group)
@@ -197,6 +193,10 @@ pub(crate) fn own_exposure(cx: &Context) -> Exposure {
 
 /// Returns whether the journal had anything to send.
 fn send_results<C>(cx: &Context, to: NodeId, wanted: ResultsWanted, now: Now, effects: &mut Vec<Effect<C>>) -> bool {
+    // A replica that may be wrong tells only which records it may have run.
+    if cx.nodes().any(|(_, node)| node.quarantine().is_some()) {
+        return false;
+    }
     let asked = wanted.from;
     let Some((start, bytes)) = cx.journal().bytes_from(wanted.above, asked) else {
         return false;

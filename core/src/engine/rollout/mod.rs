@@ -1,15 +1,17 @@
 //! Changes of the code while the cluster runs: of the program's build, and of Plimsoll's level.
 //!
-//! `docs/internals/protocol.md` states the rules.
+//! `docs/internals/protocol.md` states the rules.
 
 pub(crate) mod builds;
 pub(crate) mod code;
 mod consent;
+pub(crate) mod fitness;
 pub(crate) mod following;
 mod handover;
 mod holding;
 pub(crate) mod levels;
 mod poison;
+mod stuck;
 mod takeover;
 mod trusting;
 mod voiding;
@@ -23,10 +25,12 @@ use crate::protocol::node::Standing;
 use crate::time::{Hlc, Monotonic, Now};
 use crate::transaction::Transaction;
 use builds::{Builds, LOOK_EVERY};
+use fitness::{Fitness, Own};
 use following::Following;
 use handover::Handover;
 use holding::Holding;
 use poison::Poison;
+use stuck::Stuck;
 use voiding::Voids;
 
 /// The parts that together let builds take turns.
@@ -35,7 +39,9 @@ pub(crate) struct Deploys<C> {
     pub(crate) builds: Builds,
     pub(crate) following: Following,
     holding: Holding,
+    fitness: Fitness,
     poison: Poison,
+    pub(crate) stuck: Stuck,
     pub(crate) voids: Voids,
     pub(crate) handover: Handover<C>,
     /// When to look again while a result or a handover is awaited.
@@ -56,7 +62,9 @@ impl<C> Deploys<C> {
             builds: Builds::default(),
             following: Following::default(),
             holding: Holding::default(),
+            fitness: Fitness::default(),
             poison: Poison::default(),
+            stuck: Stuck::default(),
             voids: Voids::default(),
             handover: Handover::new(),
             poll_at: None,
@@ -80,16 +88,27 @@ impl<C> Deploys<C> {
             DeployMessage::TrustEnded(last) => self.handover.on_trust_ended(from, last),
             DeployMessage::Vacancy(vacancy) => self.builds.takeover.on_report(from, vacancy, now.monotonic),
             DeployMessage::Poisoned(call) => self.poison.on_stopped(from, call, now.monotonic),
+            DeployMessage::Fit(is_fit) => cx.note_fitness(from, is_fit, now.monotonic),
+            DeployMessage::Stuck(group, record) => self.stuck.on_report(from, group, record, now.monotonic),
         }
     }
 
     /// Does what is due after an input. A registry without a build takes no part in deploys, but
     /// its log may have records whose results it holds.
-    pub(crate) fn tend(&mut self, cx: &mut Context, now: Now, effects: &mut Vec<Effect<C>>) -> Option<Proposals> {
+    pub(crate) fn tend(
+        &mut self,
+        cx: &mut Context,
+        own: Own<'_, C>,
+        now: Now,
+        effects: &mut Vec<Effect<C>>,
+    ) -> Option<Proposals> {
         if self.holding.is_needed(cx) {
             self.holding.tend(cx, now, effects);
         }
-        let own = cx.registry.build()?;
+        if cx.start.has_stops {
+            poison::pardon_slow_records(cx);
+        }
+        let build = cx.registry.build()?;
         self.following.tend(cx, now, effects);
         self.handover.tend(cx, now, effects);
         let waits = !self.following.wanted.is_empty() || !cx.applied.held.is_empty() || self.handover.is_under_way();
@@ -99,10 +118,12 @@ impl<C> Deploys<C> {
             return None;
         }
         cx.note_silent_members(now.monotonic);
+        self.fitness.poll(cx, &own, now, effects);
+        self.stuck.poll(cx, &self.following, own.watchdog, now, effects);
         self.builds.declare_applied(cx);
         self.builds.trusting.review(cx, now.monotonic);
         self.builds.takeover.tend(cx, now, effects);
-        let switch = self.builds.next_switch(cx, own, now);
+        let switch = self.builds.next_switch(cx, build, now);
         let voiding = self.voids.tend(cx, &self.following, now, effects);
         let poison = self.poison.tend(cx, &mut self.following, now, effects);
         let voiding = voiding.or_else(|| self.voids.propose_skip(cx, poison?, now.monotonic));

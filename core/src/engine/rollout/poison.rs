@@ -12,6 +12,7 @@ use crate::engine::context::Context;
 use crate::engine::messages::Effect;
 use crate::engine::peer::DeployMessage;
 use crate::id::{GroupId, NodeId};
+use crate::protocol::node::Node;
 use crate::record::Header;
 use crate::thunk::build::Build;
 use crate::time::{Monotonic, Now, Timestamp};
@@ -44,11 +45,15 @@ impl Poison {
         now: Now,
         effects: &mut Vec<Effect<C>>,
     ) -> Option<(GroupId, Timestamp)> {
-        following.crashed = own_stops(cx).collect();
-        let (&group, &(call, build)) = following.crashed.iter().min_by_key(|(_, (call, _))| *call)?;
+        following.stopped = own_stops(cx).collect();
+        let (&group, &(call, build)) = following.stopped.iter().min_by_key(|(_, (call, _))| *call)?;
         if cx.journal().has(call) || cx.journal().decreed(call, cx.transaction_at(call)?).is_some() {
             cx.pipeline.notes().pardon(call);
             cx.host.pardon(call);
+            return None;
+        }
+        // A call that was merely slow when the process was stopped is not skipped unaided.
+        if !cx.pipeline.notes().has_crashed_in(call) {
             return None;
         }
         // Only a whole journal proves that this node has never answered the call.
@@ -71,13 +76,29 @@ impl Poison {
     }
 }
 
-/// The calls of the program before which groups here have stopped after crashes.
+/// The calls of the program before which groups here have stopped, because they have crashed earlier
+/// processes or were still running when those were stopped.
 fn own_stops(cx: &Context) -> impl Iterator<Item = (GroupId, (Timestamp, Build))> {
     cx.owners().filter(|_| names_trust(cx)).filter_map(|(group, node)| {
         let at = node.stands_before()?.at;
         let header = Header::of(node.transaction_at(at)?);
         let is_call = header.call.is_of_program() && cx.runs_in(group, header.transaction);
-        let is_poison = is_call && cx.pipeline.notes().has_crashed_in(at);
-        Some((group, (at, header.build().filter(|_| is_poison)?)))
+        let is_deadly = is_call && cx.pipeline.notes().has_stopped_at(at);
+        Some((group, (at, header.build().filter(|_| is_deadly)?)))
     })
+}
+
+/// Evaluates again what was still running when the last process was stopped, once another member has
+/// shown that it ends. This is for records without a build, whose results nodes do not copy.
+pub(super) fn pardon_slow_records(cx: &mut Context) {
+    let has_ended_elsewhere = |(_, node): (GroupId, &Node)| {
+        let at = node.stands_before().filter(|stop| stop.is_registered)?.at;
+        let is_copied = names_trust(cx) && Build::of(node.transaction_at(at)?).is_some();
+        let was_slow = !is_copied && !cx.pipeline.notes().has_crashed_in(at);
+        (was_slow && node.others_evaluated() >= Some(at.hlc)).then_some(at)
+    };
+    for at in Vec::from_iter(cx.owners().filter_map(has_ended_elsewhere)) {
+        cx.pipeline.notes().pardon(at);
+        cx.host.pardon(at);
+    }
 }

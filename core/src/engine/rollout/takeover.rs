@@ -67,12 +67,12 @@ impl Takeover {
 
     /// How many builds should try before `own`: those with more live members, and then those that
     /// were started later, since these are most likely what the operator wants.
-    pub(super) fn rank(&self, cx: &Context, own: Build) -> usize {
+    pub(super) fn rank(&self, cx: &Context, own: Build, now: Monotonic) -> usize {
         let mut builds = BTreeMap::<Build, (usize, Hlc)>::new();
         for (member, (vacancy, _)) in self
             .reports
             .iter()
-            .filter(|(member, _)| may_declare_tables(cx, **member))
+            .filter(|(member, _)| cx.can_evaluate(**member, now) && may_declare_tables(cx, **member))
         {
             if let Some(build) = cx.root.build_of(*member) {
                 let (live, started) = builds.entry(build).or_default();

@@ -24,7 +24,7 @@ pub(super) fn names_trust(cx: &Context) -> bool {
 
 #[derive(Debug, Default)]
 pub(crate) struct Trusting {
-    /// The members that are down or about to stop.
+    /// The members that are down, cannot evaluate, or are about to stop.
     absent: Vec<[u8; 4]>,
     /// The groups in which no majority is live with this node's build.
     without_majority: BTreeSet<GroupId>,
@@ -61,7 +61,7 @@ impl Trusting {
             return;
         };
         self.leaving.retain(|_, said_at| now.since(*said_at) < LEAVING_FOR);
-        let is_absent = |member: &NodeId| self.leaving.contains_key(member) || !cx.hears(*member, now);
+        let is_absent = |member: &NodeId| self.leaving.contains_key(member) || !cx.can_evaluate(*member, now);
         let absent = cx.root.all_members().into_iter().filter(is_absent);
         self.absent = Vec::from_iter(absent.map(|node| node.number().to_be_bytes()));
         self.without_majority = self.groups_without_majority(cx, own, now);
@@ -75,10 +75,16 @@ impl Trusting {
     fn groups_without_majority(&self, cx: &Context, build: Build, now: Monotonic) -> BTreeSet<GroupId> {
         let lacking = cx.owners().filter(|(_, node)| {
             let members = &node.membership().members;
-            let staying = cx
-                .running(build, members, now)
-                .filter(|node| !self.leaving.contains_key(node));
-            staying.count() < majority(members.len())
+            let is_majority = |counts: &dyn Fn(NodeId) -> bool| {
+                members.iter().filter(|member| counts(**member)).count() >= majority(members.len())
+            };
+            let stays = |node| cx.root.build_of(node) == Some(build) && !self.leaving.contains_key(&node);
+            // A quarantined member stores records but keeps no results. If it is needed for the
+            // majority, a held result would never be released.
+            match is_majority(&|node| cx.can_evaluate(node, now)) {
+                true => !is_majority(&|node| stays(node) && cx.can_evaluate(node, now)),
+                false => !is_majority(&|node| stays(node) && cx.hears(node, now)),
+            }
         });
         lacking.map(|(group, _)| group).collect()
     }

@@ -41,6 +41,8 @@ pub(crate) struct Voids {
     /// The proposal that was judged last in that epoch.
     judged: Option<Timestamp>,
     is_proposing: bool,
+    /// The members that this proposal has to ask although they cannot evaluate.
+    asked_unfit: Vec<NodeId>,
     backoff: Duration,
     paused_until: Monotonic,
     /// When a proposal for an earlier record than this node's was last under way. Members consent
@@ -92,7 +94,11 @@ impl Voids {
         now: Now,
         effects: &mut Vec<Effect<C>>,
     ) -> Option<Change> {
-        let is_settled = |member: &NodeId| cx.root.unasked().contains(member) || cx.hears(*member, now.monotonic);
+        let will_answer = |member: &NodeId| match self.asked_unfit.contains(member) {
+            true => cx.hears(*member, now.monotonic),
+            false => cx.can_evaluate(*member, now.monotonic),
+        };
+        let is_settled = |member: &NodeId| cx.root.unasked().contains(member) || will_answer(member);
         if self.is_proposing && !cx.root.all_members().iter().all(is_settled) {
             // The epoch must be able to end without that member.
             cx.root.withdraw_skip();
@@ -106,10 +112,10 @@ impl Voids {
         let members = &node.membership().members;
         if now.monotonic.since(wanted.since) >= MISSING_AFTER && members.iter().any(has_passed) {
             cx.skip_by_snapshot(group, wanted.at);
-        } else if let Some(voiding) = self.voiding_of(cx, following, (group, wanted), now.monotonic) {
+        } else if let Some((voiding, asked)) = self.next_voiding(cx, following, group, wanted, now.monotonic) {
             let rank = members
                 .iter()
-                .filter(|member| **member < cx.id() && cx.hears(**member, now.monotonic))
+                .filter(|member| **member < cx.id() && cx.can_evaluate(**member, now.monotonic))
                 .count();
             if cx.root.may_skip().is_some_and(|asked| asked < voiding.to_skip()) {
                 self.preceded_at = Some(now.monotonic);
@@ -124,7 +130,7 @@ impl Voids {
                 .plus(STAGGER * rank as u32);
             if due_at <= now.monotonic && !self.is_proposing && cx.root.may_skip().is_none() {
                 tracing::info!(node = %cx.id(), ?voiding, "voiding transactions that never ran, and whose build is gone");
-                return Some(self.propose(cx, voiding.to_skip(), now.monotonic));
+                return Some(self.propose(cx, voiding.to_skip(), &asked, now.monotonic));
             }
         } else if let Some(upto) = self.stands_in_upto(cx, following, (group, wanted), now) {
             tracing::warn!(build = %wanted.build, "running transactions of another build, whose results are lost");
@@ -142,27 +148,31 @@ impl Voids {
         (group, call): (GroupId, Timestamp),
         now: Monotonic,
     ) -> Option<Change> {
-        let (live, record) = (cx.live_members(now), cx.transaction_at(call)?);
+        let record = cx.transaction_at(call)?;
         let (build, trust) = (Build::of(record)?, Trust::of(&record.footprint));
         let is_first = cx.running(build, &cx.node_of(group).membership().members, now).next() == Some(cx.id());
-        let is_due = is_first && self.paused_until <= now && !self.is_proposing && cx.root.may_skip().is_none();
-        if !is_due || !suffices(cx, &live, (call.hlc, trust)) {
+        if !is_first || self.paused_until > now || self.is_proposing || cx.root.may_skip().is_some() {
             return None;
         }
+        let asked = candidates(cx, now).find(|members| suffices(cx, members, (call.hlc, trust)))?;
+        // A member that is not asked may hold later results that rest on the call's.
         if trust == Trust::Nobody(group)
-            && !suffices(cx, &live, (call.hlc, Trust::All))
+            && !suffices(cx, &asked, (call.hlc, Trust::All))
             && let Some(voiding) = dependants_of(cx, (group, call), build)
         {
-            return Some(self.propose(cx, voiding.to_skip(), now));
+            return Some(self.propose(cx, voiding.to_skip(), &asked, now));
         }
         let thunk = record.submitted_thunk();
         tracing::error!(node = %cx.id(), %call, %thunk, "skipping a transaction that crashes every node of its build");
-        Some(self.propose(cx, call, now))
+        Some(self.propose(cx, call, &asked, now))
     }
 
-    fn propose(&mut self, cx: &mut Context, skip: Timestamp, now: Monotonic) -> Change {
+    fn propose(&mut self, cx: &mut Context, skip: Timestamp, asked: &[NodeId], now: Monotonic) -> Change {
+        assert!(!self.is_proposing, "one proposal is under way at a time");
+        assert!(asked.contains(&cx.id()), "a proposer needs its own consent");
+        self.asked_unfit = Vec::from_iter(asked.iter().copied().filter(|member| !cx.can_evaluate(*member, now)));
         let mut unasked = cx.root.all_members();
-        unasked.retain(|member| !cx.hears(*member, now));
+        unasked.retain(|member| !asked.contains(member));
         cx.root.propose_skip(Some(skip), unasked);
         self.is_proposing = true;
         Change::Skip(skip)
@@ -204,25 +214,39 @@ impl Voids {
         (is_allowed && at.hlc <= upto && cx.root.may_skip().is_none()).then_some(upto)
     }
 
-    /// What to void so that evaluation goes on, if the live members suffice and are likely to
-    /// consent.
-    fn voiding_of(
+    /// What to void so that evaluation goes on, and whom to ask.
+    fn next_voiding(
         &self,
         cx: &Context,
         following: &Following,
-        (group, Wanted { at, build, since, .. }): (GroupId, Wanted),
+        group: GroupId,
+        wanted: Wanted,
         now: Monotonic,
-    ) -> Option<Voiding> {
-        if has_evaluator(cx, group, build, now) || !cx.root.is_member() {
+    ) -> Option<(Voiding, Vec<NodeId>)> {
+        // A node of the build will run the record, or has a result that this one will get.
+        if has_evaluator(cx, group, wanted.build, now) || !cx.root.is_member() {
             return None;
         }
-        let (members, node) = (cx.live_members(now), cx.node_of(group));
+        candidates(cx, now).find_map(|asked| Some((self.voiding_among(cx, following, group, wanted, &asked)?, asked)))
+    }
+
+    /// What these members would void, if they suffice and are likely to consent.
+    fn voiding_among(
+        &self,
+        cx: &Context,
+        following: &Following,
+        group: GroupId,
+        wanted: Wanted,
+        members: &[NodeId],
+    ) -> Option<Voiding> {
+        let Wanted { at, build, since, .. } = wanted;
+        let node = cx.node_of(group);
         let of_record = node
             .transaction_at(at)
             .map_or(Trust::All, |one| Trust::of(&one.footprint));
         let exposure = |member: &NodeId| match *member == cx.id() {
             true => Some(own_exposure(cx)),
-            false => following.exposure_of(*member, since).filter(|_| cx.hears(*member, now)),
+            false => following.exposure_of(*member, since),
         };
         let exposures: Vec<Exposure> = members.iter().map(exposure).collect::<Option<_>>()?;
         let trusted = |trust| {
@@ -236,7 +260,7 @@ impl Voids {
             .into_iter()
             .chain([of_record])
             .find(|trust| {
-                suffices(cx, &members, (at.hlc, *trust)) && trusted(*trust).all(|one| one.doubtful_upto < at.hlc)
+                suffices(cx, members, (at.hlc, *trust)) && trusted(*trust).all(|one| one.doubtful_upto < at.hlc)
             })?;
         if is_held {
             // Members go on refusing only if they have promised a result that damage has destroyed.
@@ -253,7 +277,7 @@ impl Voids {
         let (from, class) = (after_results.fold(at.hlc, Hlc::max), Class::of(build, trust));
         let is_tail = |(voiding, _)| matches!(voiding, Voiding::From(_, of) if of == class);
         let has_tail = cx.root.voidings(at.hlc).any(is_tail);
-        let is_gone = cx.running(build, &members, now).next().is_none();
+        let is_gone = members.iter().all(|member| cx.root.build_of(*member) != Some(build));
         let takes_tail = is_gone && from <= cx.root.watermark() && self.backoff < TAIL_BACKOFF_MAX;
         Some(match takes_tail && (from == at.hlc || !has_tail) {
             true => Voiding::From(from, class),
@@ -276,7 +300,20 @@ pub(super) fn blocked_by_build(cx: &Context, following: &Following, now: Monoton
     })
 }
 
-/// Whether a live member of the group runs this build.
+/// The sets of members that a proposal may ask, in the order of preference. One that cannot evaluate
+/// may not be able to promise either, so it is asked only if the others do not suffice.
+fn candidates(cx: &Context, now: Monotonic) -> impl Iterator<Item = Vec<NodeId>> {
+    let live = cx.live_members(now);
+    let mut fit = live.clone();
+    fit.retain(|member| *member == cx.id() || cx.can_evaluate(*member, now));
+    (fit != live)
+        .then_some(fit)
+        .into_iter()
+        .chain([live])
+        .filter(|asked| asked.contains(&cx.id()))
+}
+
+/// Whether a member of the group has this build, and can evaluate.
 fn has_evaluator(cx: &Context, group: GroupId, build: Build, now: Monotonic) -> bool {
     let members = &cx.node_of(group).membership().members;
     cx.running(build, members, now).next().is_some()

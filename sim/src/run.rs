@@ -228,7 +228,11 @@ pub(crate) fn world(
         world.add_subscriber(seed.stream("subscriber"));
     }
     if features.has_feed(seed) {
-        world.add_consumer(crate::world::consumer::OWN_TABLE, seed.stream("consumer"));
+        world.add_consumer(
+            crate::world::consumer::OWN_TABLE,
+            Default::default(),
+            seed.stream("consumer"),
+        );
     }
     Ok(world)
 }

@@ -1,5 +1,8 @@
 //! Actions in the test kit. `everything.rs` adds the same payments to its swarm.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::time::Duration;
 
 use plimsoll::action::{ACTIONS, Action, ActionError, ActionId, Failed, Run, action};
@@ -46,7 +49,12 @@ fn each_payment_ends_once(state: &State<'_>) -> Result<(), String> {
     let unpaid: i64 = state.all_as::<i64>("unpaid")?.iter().map(|(_, count)| count).sum();
     let jobs = state.all_as::<Job>(JOBS.name())?;
     let deferred = jobs.iter().filter(|(_, job)| job.name == Collected::NAME).count();
-    assert_eq!(unpaid, (state.range(&ACTIONS.all()).count() + deferred) as i64);
+    let mut pending = 0;
+    for (key, row) in state.range(&ACTIONS.all()) {
+        let action = ACTIONS.decode_value(key, row).map_err(|error| error.to_string())?;
+        pending += usize::from(action.name == <Collect as Action>::NAME);
+    }
+    assert_eq!(unpaid, (pending + deferred) as i64);
     Ok(())
 }
 
@@ -61,6 +69,53 @@ pub(crate) fn with_payments(kit: Kit) -> Kit {
             }
         })
         .invariant("each payment ends once", each_payment_ends_once)
+}
+
+/// An order is screened, and then charged at once. A job sends its receipt.
+#[thunk]
+fn place_order(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
+    let number = tx.id().as_u128() as u64;
+    screen(number).enqueue(tx)?;
+    tx.schedule(tx.now().hlc.plus(Duration::from_millis(700)), &finish_order(number))
+        .map(drop)
+}
+
+#[action(timeout = "100ms", backoff = "100ms", then = screened)]
+async fn screen(_: Run<'_, ()>, number: u64) -> Result<u64, ActionError> {
+    Ok(number)
+}
+
+#[thunk]
+fn screened(tx: &mut Evaluation<'_>, call: Screen, _result: Result<u64, Failed>) -> Result<(), Abort> {
+    provide(call.number, 1).enqueue(tx).map(drop)
+}
+
+#[thunk]
+fn finish_order(tx: &mut Evaluation<'_>, number: u64) -> Result<(), Abort> {
+    provide(number, 2).enqueue(tx).map(drop)
+}
+
+#[action(timeout = "100ms", backoff = "100ms")]
+async fn provide(_: Run<'_, ()>, number: u64, step: u8) -> Result<(u64, u8), ActionError> {
+    Ok((number, step))
+}
+
+/// The idempotency key under which each step of each order has come.
+pub(crate) type Provider = Rc<RefCell<BTreeMap<(u64, u8), String>>>;
+
+pub(crate) fn with_orders(kit: Kit, provider: &Provider) -> Kit {
+    let provider = Rc::clone(provider);
+    kit.workload(|_| place_order())
+        .thunk::<FinishOrder>()
+        .action::<Screen>(|call, _, _| Ok(call.number))
+        .action::<Provide>(move |call, run, _| {
+            let (mut keys, asked) = (provider.borrow_mut(), (call.number, call.step));
+            let first = keys.entry(asked).or_insert_with(|| run.key().to_owned()).clone();
+            assert_eq!(first, run.key(), "{asked:?} has come under a second idempotency key");
+            let sharing = keys.values().filter(|key| **key == first).count();
+            assert_eq!(sharing, 1, "{asked:?} has come under a used idempotency key");
+            Ok(asked)
+        })
 }
 
 #[test]

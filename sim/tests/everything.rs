@@ -1,7 +1,8 @@
 //! One swarm that draws all features together. Tenants with typed tables, indexes, expiry, jobs and
 //! staged transactions run in the worlds and under the faults of the bundled swarms, which change
-//! the members too. Each seed adds groups, live queries, actions, a feed, cold reads, deploys and
-//! damage, or leaves them out.
+//! the members too. Each seed adds groups, live queries, actions, a feed, cold reads, deploys,
+//! damage, a divergence and the loss of an evaluator, or leaves them out. Every run goes on in a
+//! rebuilt or restored database.
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ use plimsoll_sim::{Kit, bundled, swarm};
 use plimsoll_workload::WorkloadKind;
 use plimsoll_workload::random::Seed;
 
-use crate::actions::with_payments;
+use crate::actions::{Provider, with_orders, with_payments};
 use crate::boards::{check_boards, with_boards};
 use crate::partitions::{PRICES, build, check_books};
 use crate::{chosen_seeds, show_chosen_logs, some_of};
@@ -36,6 +37,8 @@ impl Draw {
         let mut random = Seed(seed).stream("everything");
         let [has_groups, deploys, is_separate, has_live_queries, is_damaged] =
             [0.3, 0.5, 0.3, 0.6, 0.3].map(|share| random.chance(share));
+        let diverges = !is_damaged && Seed(seed).stream("divergence").chance(0.35);
+        let may_lose = deploys && !has_groups && !is_damaged && !diverges;
         let features = KitFeatures {
             has_live_queries,
             damage: is_damaged.then_some(Spread::AllButOne),
@@ -43,6 +46,9 @@ impl Draw {
             deploys_freely: deploys && random.chance(0.5),
             is_cold: random.chance(0.4),
             fed_table: ["orders", "ledger"].get(random.below(3) as usize).copied(),
+            diverges,
+            loses_evaluator: may_lose && Seed(seed).stream("loss").chance(0.4),
+            has_afterlife: true,
             ..KitFeatures::default()
         };
         Self {
@@ -77,8 +83,9 @@ impl Draw {
         let config = scenario.swarm.as_mut().unwrap();
         // A run costs by its ticks, so these are few and long.
         config.ticks_ms = Some(if self.has_groups { [25.0, 30.0] } else { [15.0, 20.0] });
-        // Damage spares one replica, and a fault that lasts could take that last good copy away.
-        let is_damaged = self.features.damage.is_some();
+        // Damage spares one replica, and a fault that lasts could take that last good copy away. A
+        // replica that has diverged is such a fault itself.
+        let is_damaged = self.features.damage.is_some() || self.features.diverges;
         let lasting = [
             DiskRot,
             DiskLost,
@@ -89,13 +96,19 @@ impl Draw {
             NumberReused,
         ];
         config.classes.retain(|class| !is_damaged || !lasting.contains(class));
+        // The loss of an evaluator must leave a majority.
+        let is_calm = self.features.loses_evaluator;
+        if is_calm {
+            config.classes = vec![Loss, SlowCpu];
+        }
         let mut drawn = swarm::draw(&scenario, self.seed);
         drawn
             .faults
             .crash
-            .retain(|crash| !is_damaged || crash.restart_after_s.is_some());
+            .retain(|crash| !is_calm && (!is_damaged || crash.restart_after_s.is_some()));
         drawn.world.client = ClientKind::Library;
-        drawn.world.load_s += self.extra_load_s;
+        // A divergence needs some calm seconds, and then a deploy.
+        drawn.world.load_s += self.extra_load_s + if self.features.diverges { 9.0 } else { 0.0 };
         drawn
             .world
             .groups
@@ -106,9 +119,10 @@ impl Draw {
 
     fn kit(self) -> Kit {
         let watched = |kit: Kit| kit.weighted(2, |random| set_watched(random.below(12), random.below(8)));
+        let provider = Provider::default();
         let extended = |kit| {
             if self.has_actions {
-                with_payments(watched(kit))
+                with_orders(with_payments(watched(kit)), &provider)
             } else {
                 watched(kit)
             }
@@ -151,6 +165,7 @@ fn sweep(draws: impl IntoIterator<Item = Draw>) -> BTreeMap<String, u64> {
                     "{draw:?}: {} commits; undecided: {:?}",
                     passed.committed, passed.undecided
                 );
+                failed.extend((!passed.undecided.is_empty()).then_some(draw.seed));
                 for (kind, times) in passed.faults {
                     *counts.entry(kind).or_default() += times;
                 }
@@ -190,6 +205,23 @@ fn a_member_gives_contributions_again_once_it_has_healed() {
 }
 
 #[test]
+fn a_diverged_replica_stays_out_of_service() {
+    assert!(sweep([Draw::of(26)]).contains_key("divergence"));
+}
+
+/// The only node that has run the call is lost, and its journal is among the sources.
+#[test]
+fn a_rebuild_leaves_a_voided_call_void() {
+    let counts = sweep([Draw::of(106)]);
+    assert!(counts.contains_key("evaluator-lost") && counts.contains_key("rebuild"));
+}
+
+#[test]
+fn a_restore_changes_no_idempotency_key() {
+    assert!(sweep([Draw::of(9)]).contains_key("afterlife-restored"));
+}
+
+#[test]
 #[ignore = "a sweep of the long tier"]
 fn all_features_hold_together_in_many_seeds() {
     let seeds = some_of(1..301);
@@ -201,6 +233,11 @@ fn all_features_hold_together_in_many_seeds() {
         "disk-rot",
         "membership-change",
         "move",
+        "divergence",
+        "rebuild",
+        "afterlife-rebuilt",
+        "afterlife-restored",
+        "feed-started-over",
     ] {
         assert!(seeds.end < 100 || counts.contains_key(kind), "{kind} never happened");
     }

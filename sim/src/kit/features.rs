@@ -32,6 +32,11 @@ pub struct KitFeatures {
     pub is_cold: bool,
     /// One call crashes every node of its build.
     pub has_poison_call: bool,
+    /// One replica diverges, and is restarted once it is quarantined.
+    pub diverges: bool,
+    /// The cluster is rebuilt on the side now and then, and the run goes on in a database that is
+    /// rebuilt or restored.
+    pub has_afterlife: bool,
     /// Nodes have no build unless they deploy, for seeds that tests have pinned for their trace.
     pub is_pinned: bool,
 }
@@ -57,28 +62,17 @@ pub fn run_once(kit: &Kit, seed: u64) -> Result<Passed, Vec<(String, String)>> {
 /// are the snapshot and the build of each result.
 pub(super) fn judge_queries(runs: &[(Hlc, Option<Build>)], outcomes: &Outcomes) -> Verdict {
     let mut mismatches = Vec::new();
-    let mut undecided = 0;
     for (at, build) in runs {
         let switch = outcomes.switches.iter().rfind(|(switched, _)| switched <= at);
         let Some(((switched, active), build)) = switch.zip(*build).filter(|((_, active), build)| active != build)
         else {
             continue;
         };
-        if !outcomes.is_decided(*at) {
-            undecided += 1;
-            continue;
-        }
         mismatches.push(format!(
             "a query ran in build {build} on the snapshot at {:.3} s, but build {active} is active since {:.3} s",
             seconds(*at),
             seconds(*switched)
         ));
     }
-    match (mismatches.is_empty(), undecided) {
-        (true, size @ 1..) => Verdict::Unknown {
-            why: "a switch of builds may be among the transactions of unknown position".to_owned(),
-            size,
-        },
-        _ => fail_if_any("inactive-build", mismatches, 0),
-    }
+    fail_if_any("inactive-build", mismatches, 0)
 }

@@ -9,6 +9,7 @@
 //! `tests/kit.rs`.
 
 mod actions;
+mod afterlife;
 mod failure;
 pub(crate) mod features;
 mod invariant;

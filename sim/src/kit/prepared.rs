@@ -14,7 +14,6 @@ use plimsoll_workload::random::Stream;
 use super::scripts::Drawn;
 use super::seen::Seen;
 use crate::client::{Fleet, Reply};
-use crate::clock::START_UNIX_MS;
 use crate::port::{Action, ClientRequest, ClientResponse, Clients, RequestBody, ResponseBody};
 
 /// The client number of the set-up: higher than those of all clients.
@@ -45,12 +44,13 @@ impl Prepared {
         seen: Rc<RefCell<Seen>>,
         setup: &[Drawn],
         nodes: usize,
+        start_unix_ms: u64,
         mut random: Stream,
     ) -> Self {
         let mut named = |drawn: &Drawn| {
             let mut entropy = [0; 10];
             random.fill(&mut entropy);
-            (TransactionId::from_parts(START_UNIX_MS, entropy), drawn.clone())
+            (TransactionId::from_parts(start_unix_ms, entropy), drawn.clone())
         };
         Self {
             waiting: setup.iter().map(&mut named).collect(),
@@ -165,7 +165,6 @@ impl Clients for Prepared {
     }
 
     fn on_response(&mut self, now_us: u64, client: usize, response: ClientResponse, actions: &mut Vec<Action>) {
-        self.seen.borrow_mut().note_answer(&response.body);
         self.noting(actions, |prepared, actions| match client {
             STEWARD => prepared.on_answer(now_us, response.body, actions),
             _ => prepared.fleet.on_response(now_us, client, response, actions),

@@ -7,9 +7,8 @@
 //! the places agree with real time. The replay uses nothing of an executor or a store but the
 //! evaluation of one thunk.
 //!
-//! The order is that in which the replicas evaluated. Some transactions may have reached every
-//! remaining replica only by a snapshot, with no record of their evaluation. Their positions are
-//! not known, so a mismatch is left undecided if one of them may precede it.
+//! The order is that in which the replicas evaluated. The world notes each record where that
+//! happens, so it is known even if every remaining replica got it by a snapshot.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +23,7 @@ use plimsoll::limits::{ID_AHEAD_MAX, OUTCOME_WINDOW};
 use plimsoll::thunk::{DeleteRange, Effects, Portion, Registry, View as _, unwrapped};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Transaction;
-use plimsoll::transaction::{Abort, Outcome, ThunkId};
+use plimsoll::transaction::{Abort, Outcome, ThunkId, Versioned};
 use plimsoll_core::internal::builds::{self, Active, Build};
 use plimsoll_core::internal::{is_expired_row, stamp};
 use plimsoll_workload::check::ReplicaTrace;
@@ -63,29 +62,15 @@ pub(super) struct Outcomes {
     pub(super) switches: Vec<(Hlc, Build)>,
     /// Observations that the replay does not explain.
     pub(super) unexplained: Vec<String>,
-    /// Further such observations, which a transaction of unknown position may explain.
-    pub(super) undecided: Vec<String>,
     /// Answered transactions that a replica does not have, or has at another place.
     pub(super) misplaced: Vec<String>,
-    /// The earliest position that a transaction of unknown position may have, if there is one.
-    pub(super) unknown_from: Option<Hlc>,
 }
 
 impl Outcomes {
-    /// Whether the replay has every transaction up to `at`.
-    pub(super) fn is_decided(&self, at: Hlc) -> bool {
-        self.unknown_from.is_none_or(|from| at < from)
-    }
-
-    /// Notes that the replay does not explain an observation at `at`.
-    fn mismatch(&mut self, at: Hlc, text: impl FnOnce() -> String) {
-        let notes = if self.is_decided(at) {
-            &mut self.unexplained
-        } else {
-            &mut self.undecided
-        };
-        if notes.len() < NAMED_MAX {
-            notes.push(text());
+    /// Notes that the replay does not explain an observation.
+    fn mismatch(&mut self, text: impl FnOnce() -> String) {
+        if self.unexplained.len() < NAMED_MAX {
+            self.unexplained.push(text());
         }
     }
 }
@@ -106,6 +91,8 @@ pub(super) struct Replay<'a> {
     pub(super) replicas: &'a [ReplicaTrace],
     /// The owners of the keys, if there are groups.
     pub(super) layout: Option<&'a Layout>,
+    /// The keys with which the database began.
+    pub(super) initial: &'a [(Key, Versioned)],
 }
 
 impl Replay<'_> {
@@ -117,11 +104,9 @@ impl Replay<'_> {
             misplaced: self.misplaced(),
             ..Outcomes::default()
         };
-        let records = self.records();
-        result.unknown_from = self.unknown_from(&records);
-        let mut replayed = Replayed::default();
+        let mut replayed = Replayed::of(self.initial);
         let mut sights = sights.iter().peekable();
-        for (at, id) in &records {
+        for (at, id) in &self.seen.positions {
             while let Some(sight) = sights.next_if(|sight| Timestamp::last_at(sight.at) < *at) {
                 compare(sight, &replayed.entries, &mut result);
             }
@@ -152,50 +137,9 @@ impl Replay<'_> {
         result
     }
 
-    /// Returns every record that some replica has evaluated. Every replica may have got the first
-    /// part of the order by a snapshot only. Of that part, this returns the transactions whose
-    /// clients were answered, and the first switch.
-    fn records(&self) -> BTreeMap<Timestamp, TransactionId> {
-        let mut records = BTreeMap::new();
-        for evaluated in self.replicas.iter().flat_map(|replica| &replica.evaluated) {
-            records.entry(evaluated.timestamp).or_insert(evaluated.id);
-        }
-        let known_from = self.known_from();
-        for (id, reply) in &self.seen.replies {
-            if let Reply::Committed { at, .. } = reply
-                && at.hlc <= known_from
-            {
-                records.entry(*at).or_insert(*id);
-            }
-        }
-        // With one build no switch is voided, and only the first has an effect. With groups one may
-        // be missing from a group, but then there would be another.
-        let switches = Vec::from_iter(self.seen.records.iter().filter(|(_, one)| is_switch(one)));
-        if self.registries.len() == 1 && (self.layout.is_none() || switches.len() == 1) {
-            let early = switches.into_iter().filter(|(at, _)| at.hlc <= known_from);
-            records.extend(early.map(|(at, switch)| (*at, switch.id)));
-        }
-        records
-    }
-
     /// Whether this record is a switch in a test that deploys nothing, whose reports leave it out.
     fn is_implicit(&self, at: Timestamp) -> bool {
         self.registries.len() == 1 && self.seen.records.get(&at).is_some_and(is_switch)
-    }
-
-    /// The bound up to which no replica of some group has evaluated anything itself.
-    fn known_from(&self) -> Hlc {
-        let of_group = |group| {
-            self.replicas
-                .iter()
-                .filter(move |replica| replica.group == group)
-                .map(|replica| replica.start)
-        };
-        self.replicas
-            .iter()
-            .filter_map(|replica| of_group(replica.group).min())
-            .max()
-            .unwrap_or_default()
     }
 
     /// The group whose replicas tell of a transaction; `None` without groups.
@@ -227,25 +171,6 @@ impl Replay<'_> {
         Ok(transaction)
     }
 
-    /// The earliest position of any transaction that may have taken effect in the part of the order
-    /// that replicas got by a snapshot, and of which `records` has nothing there.
-    fn unknown_from(&self, records: &BTreeMap<Timestamp, TransactionId>) -> Option<Hlc> {
-        let known_from = Some(self.known_from()).filter(|bound| *bound > Hlc::ZERO)?;
-        let placed = BTreeSet::from_iter(records.range(..=Timestamp::last_at(known_from)).map(|(_, id)| id));
-        let is_known = |id: &TransactionId| {
-            placed.contains(id)
-                || matches!(
-                    self.seen.replies.get(id),
-                    Some(Reply::Committed { .. } | Reply::Refused(_))
-                )
-        };
-        // The first record of an id, where it was noted, is a better bound than when it was sent.
-        let mut earliest = self.seen.sent_after.clone();
-        earliest.extend(self.seen.records.iter().rev().map(|(at, one)| (one.id, at.hlc)));
-        earliest.retain(|id, at| *at <= known_from && self.seen.submitted.contains_key(id) && !is_known(id));
-        earliest.into_values().min()
-    }
-
     /// Returns the answered transactions that a replica has not evaluated at the place in the
     /// answer.
     fn misplaced(&self) -> Vec<String> {
@@ -274,9 +199,7 @@ impl Replay<'_> {
         let reads = &RefCell::default();
         let Effects { outcome, writes, cost } = match self.seen.submitted.get(&id) {
             None => {
-                result.mismatch(at.hlc, || {
-                    format!("{id} was evaluated at {at}, but no client submitted it")
-                });
+                result.mismatch(|| format!("{id} was evaluated at {at}, but no client submitted it"));
                 return;
             }
             Some(Submitted::Resolve { target }) => {
@@ -320,7 +243,7 @@ impl Replay<'_> {
                     Ok(evaluated) => evaluated,
                     Err(why) => {
                         let told = self.told(at, id);
-                        result.mismatch(at.hlc, || format!("{told} could not be replayed: {why}"));
+                        result.mismatch(|| format!("{told} could not be replayed: {why}"));
                         return;
                     }
                 }
@@ -371,13 +294,7 @@ impl Replay<'_> {
                         replayed.map_or("nothing".to_owned(), |(at, outcome)| self.outcome(*id, *at, outcome))
                     )
                 };
-                let answered = match reply {
-                    Reply::Committed { at, .. } | Reply::Stale { at, .. } => Some(at.hlc),
-                    _ => None,
-                };
-                // An abort that the replay lacks may lie anywhere in the part that it does not know.
-                let position = answered.max(replayed.map(|(at, _)| at.hlc));
-                result.mismatch(position.unwrap_or_else(|| self.known_from()), || text);
+                result.mismatch(|| text);
             }
         }
     }
@@ -463,7 +380,7 @@ fn compare(sight: &Sight, entries: &Entries, result: &mut Outcomes) {
         Some(found) => format!("{:?} of {}", found.value, moment(found.timestamp)),
         None => "nothing".to_owned(),
     };
-    result.mismatch(sight.at, || {
+    result.mismatch(|| {
         format!(
             "{} at {:.3} s found {} at the key {key}; a serial replay in timestamp order gives {}",
             sight.whose,
@@ -498,8 +415,8 @@ mod tests {
         Hlc::ZERO.plus(std::time::Duration::from_millis(START_UNIX_MS + 1_000 * number))
     }
 
-    /// The only replica got the first 5 s by a snapshot. A write that was sent after 3 s has no
-    /// answer, and a client has read, at `read_s`, a key that no known transaction has written.
+    /// The only replica got the first 5 s by a snapshot. A write without an answer was evaluated at
+    /// 3 s, and a client has read its key at `read_s`.
     fn replay(read_s: u64) -> Outcomes {
         let (id, node) = (TransactionId::from_parts(START_UNIX_MS, [1; 10]), NodeId::new(1));
         let (key, value) = (Key::from("key"), Value::new(vec![1]));
@@ -508,14 +425,11 @@ mod tests {
             ThunkId::of::<Put>(),
             plimsoll::client::arguments(&Put { entries }).unwrap(),
         );
+        let timestamp = Timestamp { hlc: second(3), node };
         let seen = Seen {
             submitted: [(id, Submitted::Thunk { thunk, arguments })].into(),
-            sent_after: [(id, second(3))].into(),
+            positions: [(timestamp, id)].into(),
             ..Seen::default()
-        };
-        let timestamp = Timestamp {
-            hlc: second(read_s),
-            node,
         };
         let sight = Sight {
             whose: "a read".to_owned(),
@@ -536,13 +450,13 @@ mod tests {
             seen: &seen,
             replicas: &[replica],
             layout: None,
+            initial: &[],
         };
         replay.run(&[&sight], &mut Invariants::new(&[]))
     }
 
     #[test]
-    fn a_transaction_of_unknown_position_excuses_only_the_mismatches_that_it_may_precede() {
-        let counts = |outcomes: Outcomes| (outcomes.unexplained.len(), outcomes.undecided.len());
-        assert_eq!((counts(replay(2)), counts(replay(4))), ((1, 0), (0, 1)));
+    fn a_transaction_that_every_replica_got_by_a_snapshot_explains_only_later_reads() {
+        assert_eq!((replay(2).unexplained.len(), replay(4).unexplained.len()), (1, 0));
     }
 }

@@ -16,6 +16,7 @@ use plimsoll_workload::random::Seed;
 
 use super::Kit;
 use super::actions::{Reports, unregistered};
+use super::afterlife::{Data, Origin, Remains, backups, restore};
 use super::features::judge_queries;
 use super::invariant::{Invariants, guarded};
 use super::kinds::Kinds;
@@ -26,17 +27,16 @@ use super::seen::{Seen, Sight, Submitted};
 use super::state::State;
 use super::timetable::Departure;
 use super::told::Told;
-use super::words::seconds;
 use super::{story, trace};
 use crate::client::{Fleet, Latencies};
 use crate::page::{Story, faults_of};
 use crate::run::judge::{fail_if_any, judge_by, require_progress};
 use crate::run::{faults, settings};
 use crate::scenario::{Problem, Scenario};
-use crate::world::is_of_nodes;
 use crate::world::stalls::Stall;
 use crate::world::subscriber::Neighbours;
 use crate::world::{Content, Release, World};
+use crate::world::{divergence, is_of_nodes};
 use plimsoll_core::internal::builds::set_build;
 use plimsoll_core::internal::groups::{has_wrong_home, implied_rules};
 
@@ -119,6 +119,22 @@ impl Kit {
         seed: u64,
         timetable: Option<&[Departure]>,
     ) -> Result<SeedRun, Vec<Problem>> {
+        let (mut run, remains) = self.live(scenario, seed, timetable, None)?;
+        if self.features.has_afterlife && run.failures().is_empty() {
+            self.live_on(scenario, seed, &mut run, remains)?;
+        }
+        Ok(run)
+    }
+
+    /// One life of the database: its first, or the one that begins with `origin`.
+    pub(super) fn live(
+        &self,
+        scenario: &Scenario,
+        seed: u64,
+        timetable: Option<&[Departure]>,
+        origin: Option<&Origin>,
+    ) -> Result<(SeedRun, Remains), Vec<Problem>> {
+        let (is_first, later_us) = (origin.is_none(), origin.map_or(0, |origin| origin.later_us));
         let mut placed = scenario.clone();
         if let Some(groups) = &mut placed.world.groups {
             groups.rules = [
@@ -157,17 +173,24 @@ impl Kit {
             timetable: timetable.map(<[_]>::to_vec),
             builds: builds.clone(),
         };
-        let mut fleet = Fleet::new(settings(scenario, &topology, Seed(seed)), scripts);
+        let mut settings = settings(scenario, &topology, Seed(seed));
+        settings.wall_start_us += later_us;
+        let start_unix_ms = settings.wall_start_us / 1_000;
+        let mut fleet = Fleet::new(settings, scripts);
         if self.next.is_some() {
             fleet.retries_max = 3;
         }
         let members = scenario.first_members().len();
         let random = Seed(seed).stream("kit.setup");
-        let mut setup: Vec<_> = self
-            .setup
-            .iter()
-            .map(|drawn| drawn.clone().wrapped(&registries[0]))
-            .collect();
+        let steps = match origin.map(|origin| &origin.data) {
+            None => self.setup.clone(),
+            Some(Data::Rebuilt(_)) => Vec::new(),
+            Some(Data::Backup(rows)) => {
+                let tables = self.setup.iter().filter(|step| self.is_table(step)).cloned();
+                tables.chain(restore(rows)).collect()
+            }
+        };
+        let mut setup = Vec::from_iter(steps.into_iter().map(|drawn| drawn.wrapped(&registries[0])));
         // A switch declares the tables.
         setup.retain(|drawn| {
             self.next.is_none()
@@ -178,7 +201,7 @@ impl Kit {
         setup
             .iter_mut()
             .for_each(|drawn| builds[0].name(&drawn.thunk, &mut drawn.arguments));
-        let mut clients = Prepared::new(fleet, Rc::clone(&seen), &setup, members, random);
+        let mut clients = Prepared::new(fleet, Rc::clone(&seen), &setup, members, start_unix_ms, random);
         self.next.as_ref().inspect(|_| clients.await_switch());
         let mut world = World::new(scenario, Seed(seed), clients, &registries[0])?;
         if !self.features.is_pinned {
@@ -218,11 +241,19 @@ impl Kit {
         if self.features.is_cold {
             world.make_cold(Seed(seed).stream("cold"));
         }
-        if let Some(spread) = self.features.damage {
+        if let Some(origin) = origin {
+            world.begin_afterlife(later_us, origin.rebuilt());
+        }
+        if let Some(spread) = self.features.damage.filter(|_| is_first) {
             world.let_rot(spread, Seed(seed).stream("rot"));
         }
+        let wrong_upto =
+            (self.features.diverges && is_first).then(|| world.let_diverge(Seed(seed).stream("divergence")));
+        let rebuilds = (self.features.has_afterlife && is_first)
+            .then(|| world.rebuild_on_the_side(registries.clone(), Seed(seed).stream("rebuilds")));
+        let sink = origin.map(|origin| Rc::clone(&origin.sink)).unwrap_or_default();
         if let Some(table) = self.features.fed_table {
-            world.add_consumer(table, Seed(seed).stream("consumer"));
+            world.add_consumer(table, Rc::clone(&sink), Seed(seed).stream("consumer"));
         }
         let queries =
             (self.features.has_live_queries).then(|| world.add_reading_subscriber(Seed(seed).stream("subscriber")));
@@ -235,9 +266,9 @@ impl Kit {
             .features
             .has_poison_call
             .then(|| world.poison_a_call(poisoned_us, survivor));
-        let (jobs, stalls) = (world.note_jobs(), world.note_stalls());
+        let (jobs, positions, stalls) = (world.note_jobs(), world.note_positions(), world.note_stalls());
         let mut ends = Vec::new();
-        let mut on_end = |node, content: &Content| ends.push(sight_of(node, content));
+        let mut on_end = |node, content: &Content| ends.push(sight_of(format!("replica {node}, in the end,"), content));
         let mut virtual_us = 0;
         let (mut run, clients) = world.run(&mut |progress| virtual_us = progress.time_us, &mut on_end);
 
@@ -245,7 +276,15 @@ impl Kit {
         let unanswered = fleet.final_reads_unanswered();
         let recorder = fleet.into_recorder();
         let mut seen = seen.borrow_mut();
-        seen.records = jobs.take();
+        (seen.records, seen.positions) = (jobs.take(), positions.take());
+        if let Some(upto) = wrong_upto.and_then(|upto| upto.get()) {
+            // Until its quarantine, a replica answers with the rows that it has.
+            let early = seen.sights.iter_mut().filter(|sight| sight.at <= upto);
+            for row in early.filter_map(|sight| sight.entries.get_mut(&divergence::KEY.into())) {
+                row.value = divergence::RIGHT.into();
+            }
+        }
+        let mut rebuilds = rebuilds.map(|all| all.take()).unwrap_or_default();
         seen.skipped = poison.and_then(|call| call.skipped());
         run.faults.extend(seen.skipped.map(|_| ("call-skipped", 1)));
         let own = seen.records.values().filter(|one| is_of_nodes(one)).cloned();
@@ -293,6 +332,11 @@ impl Kit {
         run.faults
             .extend((!unregistered.is_empty()).then_some(("unregistered", unregistered.len() as u64)));
         seen.sights.extend(ends);
+        seen.sights.extend(
+            rebuilds
+                .iter()
+                .map(|one| sight_of("a rebuild".to_owned(), &one.content)),
+        );
         seen.sights.sort_by_key(|sight| sight.at);
         let replay = Replay {
             registries: &registries,
@@ -300,6 +344,7 @@ impl Kit {
             seen: &seen,
             replicas: &run.replicas,
             layout: topology.layout().map(|layout| &**layout),
+            initial: origin.and_then(Origin::rebuilt).map_or(&[], |rebuilt| &rebuilt.entries),
         };
         let (outcomes, by_invariant) = self.judge(&replay);
         verdicts.extend(of_replay(&outcomes));
@@ -313,7 +358,15 @@ impl Kit {
         verdicts.extend(by_invariant);
         let planned = faults_of(scenario, f64::INFINITY);
         let has_failed = verdicts.iter().any(|(_, verdict)| verdict.is_fail());
-        Ok(SeedRun {
+        let remains = Remains {
+            sink,
+            rebuilt: rebuilds.pop(),
+            backups: match self.features.has_afterlife && is_first {
+                true => backups(&replay, &outcomes),
+                false => Vec::new(),
+            },
+        };
+        let run = SeedRun {
             trace_hash: run.trace_hash,
             virtual_us,
             committed: recorder.counts.committed,
@@ -331,13 +384,18 @@ impl Kit {
             verdicts,
             stalls,
             unregistered,
-        })
+        };
+        Ok((run, remains))
+    }
+
+    fn is_table(&self, step: &Drawn) -> bool {
+        self.kinds.registered.iter().any(|table| table.thunk() == step.thunk)
     }
 
     /// Whether the nodes have builds. The first switch declares all tables at once, so a set-up that
     /// writes rows before it registers a table runs without, like an embedded database.
     fn has_builds(&self) -> bool {
-        let is_table = |step: &Drawn| self.kinds.registered.iter().any(|table| table.thunk() == step.thunk);
+        let is_table = |step: &Drawn| self.is_table(step);
         let are_tables_first = !self.setup.iter().skip_while(|step| is_table(step)).any(is_table);
         self.next.is_some() || are_tables_first && !self.features.is_pinned
     }
@@ -377,17 +435,7 @@ impl Kit {
 
 /// The verdicts of the checks `replay` and `exactly-once`.
 fn of_replay(outcomes: &Outcomes) -> [(String, Verdict); 2] {
-    let explained = match (outcomes.unknown_from, &outcomes.undecided[..]) {
-        (Some(from), [first, ..]) if outcomes.unexplained.is_empty() => Verdict::Unknown {
-            why: format!(
-                "every replica caught up from a snapshot past transactions whose timestamps are therefore unknown. The \
-                 run is explained up to {:.3} s, and they may account for what differs later, first: {first}",
-                seconds(from)
-            ),
-            size: outcomes.undecided.len(),
-        },
-        _ => fail_if_any("unexplained", outcomes.unexplained.clone(), 0),
-    };
+    let explained = fail_if_any("unexplained", outcomes.unexplained.clone(), 0);
     let placed = fail_if_any("misplaced", outcomes.misplaced.clone(), 0);
     [("replay".to_owned(), explained), ("exactly-once".to_owned(), placed)]
 }
@@ -412,10 +460,9 @@ fn in_words(violation: &Violation) -> String {
     }
 }
 
-/// All that a replica holds at the end.
-fn sight_of(node: NodeId, content: &Content) -> Sight {
+fn sight_of(whose: String, content: &Content) -> Sight {
     Sight {
-        whose: format!("replica {node}, in the end,"),
+        whose,
         at: content.at,
         entries: content.entries.iter().cloned().collect(),
     }

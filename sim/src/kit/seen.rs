@@ -7,12 +7,12 @@ use plimsoll::id::TransactionId;
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::protocol::{Query, Scan};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Outcome, ThunkId, Transaction};
+use plimsoll::transaction::{ThunkId, Transaction};
 
 use super::state::Entries;
 use super::timetable::Departure;
 use crate::client::Reply;
-use crate::port::{Action, Answer, RequestBody, ResponseBody};
+use crate::port::{Action, Answer, RequestBody};
 
 /// The observations of one run.
 #[derive(Default)]
@@ -21,10 +21,6 @@ pub(super) struct Seen {
     pub(super) skipped: Option<Timestamp>,
     /// Every transaction that was sent, by its id.
     pub(super) submitted: BTreeMap<TransactionId, Submitted>,
-    /// For each of them, the latest commit that had been answered when it was first sent. It cannot
-    /// have taken effect before that.
-    pub(super) sent_after: BTreeMap<TransactionId, Hlc>,
-    pub(super) latest_commit: Hlc,
     /// The transactions of thunks that each client sent, oldest first.
     pub(super) by_client: BTreeMap<usize, Vec<TransactionId>>,
     /// The transactions that clients began, in the order of time. A staged one is there once.
@@ -33,6 +29,8 @@ pub(super) struct Seen {
     pub(super) replies: BTreeMap<TransactionId, Reply>,
     /// The snapshots that clients have read.
     pub(super) sights: Vec<Sight>,
+    /// The id of each record that any replica has evaluated.
+    pub(super) positions: BTreeMap<Timestamp, TransactionId>,
     /// The records that nodes have made or marked. Two records of one id may differ.
     pub(super) records: BTreeMap<Timestamp, Transaction>,
     /// Where the last transaction of the set-up took effect. Invariants hold from there on.
@@ -57,15 +55,6 @@ pub(super) struct Sight {
 }
 
 impl Seen {
-    /// Notes an answer that a client is about to get.
-    pub(super) fn note_answer(&mut self, answer: &ResponseBody) {
-        if let ResponseBody::Settled(settlement) = answer
-            && let Outcome::Committed(_) = settlement.outcome
-        {
-            self.latest_commit = self.latest_commit.max(settlement.effective.hlc);
-        }
-    }
-
     /// Notes what clients are about to send.
     pub(super) fn note(&mut self, actions: &[Action]) {
         for action in actions {
@@ -78,7 +67,6 @@ impl Seen {
                 RequestBody::Resolve { id, target } => (*id, Submitted::Resolve { target: *target }),
                 RequestBody::Status { .. } | RequestBody::Read { .. } | RequestBody::Find { .. } => continue,
             };
-            self.sent_after.entry(id).or_insert(self.latest_commit);
             let is_thunk = matches!(submitted, Submitted::Thunk { .. });
             if self.submitted.insert(id, submitted).is_none() && is_thunk {
                 self.by_client.entry(request.client).or_default().push(id);

@@ -113,6 +113,12 @@ pub(super) struct Replayed {
 }
 
 impl Replayed {
+    /// A database that begins with these keys.
+    pub(super) fn of(keys: &[(Key, Versioned)]) -> Self {
+        let (of_system, entries) = keys.iter().cloned().partition(|(key, _)| key.is_system());
+        Self { entries, of_system }
+    }
+
     /// Enters what a transaction wrote at `timestamp`.
     pub(super) fn write(&mut self, timestamp: Timestamp, writes: BTreeMap<Key, Option<Value>>) {
         for (key, value) in writes {

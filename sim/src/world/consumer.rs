@@ -1,7 +1,11 @@
 //! The consumer of a feed, which keeps a copy of one table. It crashes at any step, loses its
-//! acknowledgements, and is away for a while. A run ends only when the copy equals the table.
+//! acknowledgements, and is away for a while. Now and then it is an older program that drops a field
+//! of each row, or its sink goes back to an earlier state. A run ends only when the copy equals the
+//! table.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use plimsoll::client::output;
 use plimsoll::driver::{Answer, Page};
@@ -27,12 +31,25 @@ use crate::port::Clients;
 pub(crate) const OWN_TABLE: &str = "fed";
 const KEYS: u64 = 64;
 
+/// The outlines of the consumer's two types.
+const OLDER_TYPE: u64 = 1;
+const PRESENT_TYPE: u64 = 2;
+
+/// What survives the consumer's crashes, and the database too.
+#[derive(Clone, Default)]
+pub(crate) struct Sink {
+    rows: BTreeMap<Key, Value>,
+    mark: Option<FeedMark>,
+}
+
 pub(super) struct FeedCopy {
     random: Stream,
     consumer: Consumer,
-    /// The sink, which survives the consumer's crashes.
-    rows: BTreeMap<Key, Value>,
-    mark: Option<FeedMark>,
+    sink: Rc<RefCell<Sink>>,
+    /// An earlier state of the sink.
+    backup: Option<Sink>,
+    /// Whether the sink's mark is outdated or of another database, so that it may start over.
+    is_outdated: bool,
     /// The number of the last call, and when the consumer looks again unless that is answered.
     call: u64,
     due_us: u64,
@@ -48,10 +65,25 @@ impl FeedCopy {
     }
 
     fn crash(&mut self, time_us: u64) {
-        self.consumer = Consumer::new(self.consumer.name().clone(), self.mark.clone());
+        self.consumer = Consumer::new(self.consumer.name().clone(), self.sink.borrow().mark.clone());
+        self.consumer.reader = Some(PRESENT_TYPE);
         self.consumer.rows_max = 1 << self.random.below(8);
         self.call += 1;
         self.due_us = time_us + self.random.below(800_000);
+    }
+
+    /// A crash during the load, after which the sink or the program may be an earlier one.
+    fn upset(&mut self, time_us: u64) {
+        if self.random.chance(0.3) {
+            match self.backup.take() {
+                Some(earlier) => (*self.sink.borrow_mut(), self.is_outdated) = (earlier, true),
+                None => self.backup = Some(self.sink.borrow().clone()).filter(|sink| sink.mark.is_some()),
+            }
+        }
+        self.crash(time_us);
+        if self.random.chance(0.3) {
+            self.consumer.reader = Some(OLDER_TYPE);
+        }
     }
 
     fn write(&mut self, site: &mut Site<'_>) {
@@ -103,6 +135,9 @@ impl FeedCopy {
                 }
             }
             Step::Idle => {}
+            Step::Wait(pause) if self.is_outdated => self.due_us = time_us + pause.as_micros() as u64,
+            // An acknowledgement from before the sink went back may have come late.
+            Step::Superseded if self.is_outdated => self.crash(time_us),
             Step::Wait(_) | Step::Superseded => {
                 site.hosts[0].breach(
                     Rule::Conduct,
@@ -112,19 +147,28 @@ impl FeedCopy {
         }
     }
 
-    fn apply(&mut self, site: &mut Site<'_>, batch: RawBatch) -> Advance {
+    fn apply(&mut self, site: &mut Site<'_>, mut batch: RawBatch) -> Advance {
         *site.outside.faults.entry("feed-batch").or_default() += 1;
-        if batch.mark.position() != self.mark.as_ref().map_or(0, FeedMark::position) + 1 {
-            let text = format!("a feed has delivered {:?} after {:?}", batch.mark, self.mark);
+        let mut sink = self.sink.borrow_mut();
+        if batch.starts_over() && self.is_outdated {
+            *site.outside.faults.entry("feed-started-over").or_default() += 1;
+            sink.rows.clear();
+        } else if batch.mark.position() != sink.mark.as_ref().map_or(0, FeedMark::position) + 1 {
+            let text = format!("a feed has delivered {:?} after {:?}", batch.mark, sink.mark);
             site.hosts[0].breach(Rule::Conduct, text);
+        }
+        let is_older = self.consumer.reader == Some(OLDER_TYPE);
+        if is_older && batch.rows.iter().any(|(_, row)| row.is_some()) {
+            batch.note_partial_reader(OLDER_TYPE);
         }
         for (key, value) in batch.rows {
             match value {
-                Some(value) => self.rows.insert(key, value),
-                None => self.rows.remove(&key),
+                Some(_) if is_older => sink.rows.insert(key, Value::default()),
+                Some(value) => sink.rows.insert(key, value),
+                None => sink.rows.remove(&key),
             };
         }
-        self.consumer.on_applied(self.mark.insert(batch.mark).clone())
+        self.consumer.on_applied(sink.mark.insert(batch.mark).clone())
     }
 
     fn on_answer(&mut self, site: &mut Site<'_>, answer: Answer) {
@@ -145,7 +189,7 @@ impl FeedCopy {
                 self.consumer.on_advanced(advanced)
             }
             Answer::Reply(Reply::Refused(Refusal::Lacking { .. })) => {
-                self.is_refused = self.mark.is_none();
+                self.is_refused = self.sink.borrow().mark.is_none();
                 return;
             }
             _ => return,
@@ -162,14 +206,17 @@ impl FeedCopy {
             let counts = |(key, _): &(&Key, &Value)| {
                 table.contains(key) && !all.get(*key).is_some_and(|row| is_expired_row(key, row, at))
             };
-            let copied = self.rows.iter().filter(counts).map(plain);
+            let sink = self.sink.borrow();
+            let copied = sink.rows.iter().filter(counts).map(plain);
             all.iter().filter(counts).map(plain).eq(copied)
         })
     }
 }
 
 impl<C: Clients> World<C> {
-    pub(crate) fn add_consumer(&mut self, table: &str, random: Stream) {
+    /// A sink that has a mark has got it from another database.
+    pub(crate) fn add_consumer(&mut self, table: &str, sink: Rc<RefCell<Sink>>, random: Stream) {
+        let is_outdated = sink.borrow().mark.is_some();
         let name = FeedName {
             table: table.to_owned(),
             feed: "copy".to_owned(),
@@ -177,8 +224,9 @@ impl<C: Clients> World<C> {
         let copy = self.feed_copy.insert(FeedCopy {
             random,
             consumer: Consumer::new(name, None),
-            rows: BTreeMap::new(),
-            mark: None,
+            sink,
+            backup: None,
+            is_outdated,
             call: 0,
             due_us: 0,
             equal_at: Hlc::ZERO,
@@ -201,7 +249,7 @@ impl<C: Clients> World<C> {
         };
         if self.phase == Phase::Load {
             if own.random.chance(0.04) {
-                own.crash(time_us);
+                own.upset(time_us);
             }
             if own.consumer.name().table == OWN_TABLE {
                 own.write(site);

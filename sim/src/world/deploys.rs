@@ -123,6 +123,12 @@ impl<C: Clients> World<C> {
         });
     }
 
+    /// Whether the operator is about to restart a node whatever the cluster does.
+    pub(super) fn has_hasty_deploy(&self) -> bool {
+        let operator = self.operator.as_ref();
+        operator.is_some_and(|operator| operator.manner == Manner::Regretted || operator.loss.is_some())
+    }
+
     pub(super) fn operate(&mut self, time_us: u64) {
         let Some(mut operator) = self.operator.take() else {
             return;
@@ -252,6 +258,7 @@ impl<C: Clients> World<C> {
             && time_us >= operator.next_us
             && (operator.is_set_up)()
             && self.outside.withholding.is_none()
+            && !self.is_about_to_diverge()
             // Otherwise one outage of all nodes could follow the other, or hide a stall.
             && (!operator.is_free || !operator.left.is_empty() || operator.manner == Manner::Overtaken || self.stalls.has_commit_since(operator.next_us))
             // Among mixed builds of which none is active, every replica would run its own code.

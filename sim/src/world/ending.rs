@@ -13,7 +13,7 @@ use crate::port::Clients;
 
 impl<C: Clients> World<C> {
     /// The machines of the last epoch's members. The run does not wait for nodes that have left,
-    /// have not joined yet, or have lost their disk.
+    /// have not joined yet, have lost their disk, or were made to diverge.
     pub(super) fn members(&self) -> impl Iterator<Item = &Host> {
         let sound = self.hosts.iter().filter(|host| host.is_counted_on());
         let memberships = sound.filter_map(Host::membership);
@@ -24,7 +24,9 @@ impl<C: Clients> World<C> {
             .layout()
             .is_some_and(|layout| layout.seating().is_none());
         let is_member = move |host: &&Host| {
-            host.is_counted_on() && (is_fixed || last.is_some_and(|last| last.is_member(host.id())))
+            host.is_counted_on()
+                && !host.has_diverged()
+                && (is_fixed || last.is_some_and(|last| last.is_member(host.id())))
         };
         self.hosts.iter().filter(is_member)
     }
@@ -45,6 +47,7 @@ impl<C: Clients> World<C> {
                 .as_ref()
                 .is_none_or(|subscriber| subscriber.is_current_at(bound))
             && self.feed_copy.as_ref().is_none_or(|copy| copy.is_current_at(bound))
+            && !self.has_unnoticed_divergence()
             && bounds.iter().all(|evaluated| *evaluated >= bound)
             && !self.hosts.iter().any(|host| host.is_counted_on() && host.is_changing())
         {
@@ -117,6 +120,9 @@ impl<C: Clients> World<C> {
             && !copy.is_current_at(bound)
         {
             awaited.push("the copy that a feed keeps differs from its table".to_owned());
+        }
+        if self.has_unnoticed_divergence() {
+            awaited.push("a replica has diverged, and is not quarantined".to_owned());
         }
         for machine in self.rot.iter().flat_map(|rot| &rot.damaged) {
             awaited.push(format!(

@@ -15,6 +15,7 @@ mod glance;
 mod log;
 mod poison;
 mod probe;
+mod rebuilt;
 mod relay;
 mod replicas;
 mod stores;
@@ -39,6 +40,7 @@ use plimsoll_core::internal::engine::{Call, Effect, Engine, Input};
 
 pub(crate) use glance::Glance;
 use replicas::Trail;
+pub(super) use replicas::entries;
 use worker::{Desk, Task};
 
 use super::caller::Caller;
@@ -99,6 +101,8 @@ pub(super) struct Host {
     breaches: Vec<Breach>,
     /// The dump that its replica wrote when it found itself different from a majority.
     dump: Option<String>,
+    /// Whether it was made to diverge, and has been quarantined.
+    has_diverged: bool,
     /// Since when its node has reported ready without answering a probe.
     unanswered_since_us: Option<u64>,
 }
@@ -201,6 +205,7 @@ impl Host {
             counted: Counters::default(),
             breaches: Vec::new(),
             dump: None,
+            has_diverged: false,
             unanswered_since_us: None,
         }
     }
@@ -564,7 +569,7 @@ impl Host {
             syncs: self.disk.syncs(),
             bytes_logged: self.disk.bytes(),
             dump: self.dump,
-            divergence,
+            divergence: divergence.filter(|_| !self.has_diverged),
             clock_offset_ns: self.clock.offset_ns_at(time_us),
         };
         (summary, self.breaches)

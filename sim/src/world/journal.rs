@@ -39,6 +39,11 @@ impl Unsynced {
         }
     }
 
+    /// A copy of the files, as a kill of the process would leave them.
+    pub(super) fn copy(&self) -> Arc<dyn Disk> {
+        Arc::new(self.disk.fork())
+    }
+
     /// Opens the notes and the journal, and adds the results of other nodes to it.
     pub(super) fn open(&self, (flushed, ceiling): (Hlc, Hlc), inherited: Results) -> Notes {
         let notes =

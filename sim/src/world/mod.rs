@@ -10,15 +10,18 @@
 //! bound that goes back. All other checks are done by the checkers. Syncs, wakes and evaluations in
 //! transit to a node carry the incarnation for which they were meant. Frames do not.
 
+pub(crate) mod afterlife;
 mod caller;
 pub(crate) mod consumer;
 mod crash;
 mod deploys;
+pub(crate) mod divergence;
 mod durability;
 mod ending;
 mod event;
 mod faults;
 mod host;
+mod injection;
 mod journal;
 mod library;
 mod logged;
@@ -72,16 +75,16 @@ pub use outcome::{
 };
 
 use event::{Event, Trace, content_of};
-use faults::{Fault, Trigger};
+use faults::Fault;
 use host::Host;
-use journal::Results;
-use outside::{Outside, Twin};
+use outside::Outside;
+pub(crate) use outside::Positions;
 use storage::Storage;
 
 use crate::clock::Clock;
 use crate::cost::{Disk, us};
 use crate::port::{Action, ClientResponse, Clients, ResponseBody};
-use crate::scenario::{Problem, Scenario, SlowPart};
+use crate::scenario::{Problem, Scenario};
 
 /// How many events lie between two reports of progress.
 const PROGRESS_EVENTS: u64 = 1 << 16;
@@ -123,6 +126,8 @@ pub struct World<C> {
     is_probed: bool,
     operator: Option<deploys::Operator>,
     rot: Option<rot::Rot>,
+    divergence: Option<divergence::Divergence>,
+    rebuilds: Option<afterlife::Rebuilds>,
     subscriber: Option<subscriber::Subscriber>,
     feed_copy: Option<consumer::FeedCopy>,
     /// Whether nodes declare their tables and wake failed jobs.
@@ -144,10 +149,11 @@ enum Phase {
     Settled(Hlc),
 }
 
-/// Whether no client of the workload submits such a transaction: it is for jobs, tables, a feed or a switch.
+/// Whether no client of the workload submits such a transaction: it is for jobs, tables, a feed, a switch or a divergence.
 pub(crate) fn is_of_nodes(transaction: &Transaction) -> bool {
     let name = transaction.submitted_thunk().name;
     is_submitted_by_nodes(transaction)
+        || divergence::is_trigger(transaction)
         || name.starts_with(MAINTENANCE_PREFIX)
         || [Administer::NAME, Advance::NAME].contains(&&*name)
 }
@@ -218,6 +224,8 @@ impl<C: Clients> World<C> {
             is_probed: false,
             operator: None,
             rot: None,
+            divergence: None,
+            rebuilds: None,
             subscriber: None,
             feed_copy: None,
             keeps_up: false,
@@ -272,6 +280,11 @@ impl<C: Clients> World<C> {
     /// Returns a map that the run fills with the transactions that nodes submit for the schedule.
     pub(crate) fn note_jobs(&mut self) -> outside::Noted {
         self.outside.of_schedule.get_or_insert_default().clone()
+    }
+
+    /// Returns a map that the run fills with the records that any replica evaluates.
+    pub(crate) fn note_positions(&mut self) -> Positions {
+        self.outside.positions.get_or_insert_default().clone()
     }
 
     /// Makes the nodes declare their tables and wake failed jobs, as those of a cluster do.
@@ -473,6 +486,8 @@ impl<C: Clients> World<C> {
                     }
                 }
                 self.look_for_a_stall(time_us);
+                self.step_divergence(time_us);
+                self.try_rebuilds(time_us);
                 self.operate(time_us);
                 self.spread_rot(time_us);
                 self.step_subscriber(time_us);
@@ -492,149 +507,6 @@ impl<C: Clients> World<C> {
                     self.disks.extend(samples);
                 }
                 self.outside.queue.push(time_us + SAMPLE_US, Event::Sample);
-            }
-        }
-    }
-
-    fn on_fault(&mut self, time_us: u64, fault: Fault) {
-        const CLOCK_LIMIT_NS: u64 = 500_000_000;
-        let count = |outside: &mut Outside, kind| *outside.faults.entry(kind).or_default() += 1;
-        let outside = &mut self.outside;
-        match fault {
-            Fault::Crash {
-                node,
-                trigger: Trigger::Now,
-                restart_after_us,
-            } => {
-                if self.hosts[node].crash(time_us, outside) {
-                    count(outside, Trigger::Now.name());
-                    outside.fallen.push((node, restart_after_us));
-                }
-            }
-            Fault::Crash {
-                node,
-                trigger,
-                restart_after_us,
-            } => {
-                self.hosts[node].arm(trigger, restart_after_us);
-                if trigger == Trigger::Resigned {
-                    self.hosts[node].resign(time_us, outside);
-                }
-            }
-            Fault::Restart { node } => {
-                // A node with new code fetches the results of the others before it evaluates.
-                let others = self
-                    .hosts
-                    .iter()
-                    .filter(|host| self.operator.is_none() && self.hosts[node].has_new_code() && host.is_counted_on());
-                let mut inherited: Results = others.flat_map(Host::results).collect();
-                if !self.keeps_journals.unwrap_or(self.hosts[node].keeps_journal()) {
-                    self.hosts[node].lose_journal();
-                    inherited.clear();
-                }
-                if self.hosts[node].restart(time_us, inherited, outside) {
-                    count(outside, "restart");
-                }
-            }
-            Fault::LoseDisk { node, by } => {
-                if self.hosts[node].lose_disk(by, outside) {
-                    count(outside, by.name());
-                }
-            }
-            Fault::KeepCopy { node } => self.hosts[node].keep_copy(),
-            Fault::CopyDisk { node } => self.hosts[node].copy_disk(),
-            Fault::Twin { node } => {
-                let machine = self.hosts.len();
-                if let Some(mut twin) = self.hosts[node].twin(machine) {
-                    outside.twins.insert(node, Twin { machine, is_next: true });
-                    outside.watcher.on_copied(self.hosts[node].id());
-                    twin.restart(time_us, Vec::new(), outside);
-                    self.hosts.push(twin);
-                    count(outside, "copy-disk");
-                }
-            }
-            Fault::Stranger { node } => {
-                if let Some(said) = self.hosts[node].forged(time_us) {
-                    outside.forge(time_us, node, said);
-                    count(outside, "stranger");
-                }
-            }
-            Fault::Deadly { node, is_deadly } => self.hosts[node].set_deadly(time_us, is_deadly, outside),
-            Fault::Poison => {
-                let taken = self.hosts.iter_mut().find_map(|host| host.poison(time_us, outside));
-                if taken.is_some() {
-                    count(outside, "poison");
-                }
-            }
-            Fault::Skip => {
-                let standing = |host: &&mut Host| host.is_counted_on() && host.stands_before().is_some();
-                if let Some(host) = self.hosts.iter_mut().find(standing) {
-                    host.skip(time_us, outside);
-                }
-            }
-            Fault::Disk { node, fault } => self.hosts[node].befall(fault),
-            Fault::Room { node } => self.hosts[node].make_room(),
-            Fault::Pause { node, for_us } => {
-                if self.hosts[node].pause(time_us + for_us, outside) {
-                    count(outside, "pause");
-                }
-            }
-            Fault::Slow { node, part, factor } => {
-                self.hosts[node].slow(part, factor, outside);
-                if factor > 1.0 {
-                    let name = match part {
-                        SlowPart::Disk => "slow-disk",
-                        SlowPart::Thunk => "slow-thunk",
-                        SlowPart::Cpu | SlowPart::Quota | SlowPart::Link => "slow-cpu",
-                    };
-                    count(outside, name);
-                }
-            }
-            Fault::ClockStep { node, by_ns } => {
-                let off_ns = self.hosts[node].set_clock(time_us, by_ns);
-                let is_beyond = off_ns.unsigned_abs() > CLOCK_LIMIT_NS;
-                count(outside, if is_beyond { "clock-beyond-limit" } else { "clock-step" });
-            }
-            Fault::Install { node, registry } => {
-                self.hosts[node].install(Arc::clone(&self.registries[registry]));
-                count(outside, "install");
-            }
-            Fault::Change { node, change } => {
-                if self.hosts[node].change(time_us, change, outside) {
-                    count(outside, "membership-change-asked");
-                }
-            }
-        }
-        for group in outside.topology.groups() {
-            let nodes = outside.topology.nodes_of(group);
-            let sound = nodes
-                .iter()
-                .map(|node| &self.hosts[*node])
-                .filter(|host| !host.has_lost_disk());
-            let (kind, members) = match group {
-                GroupId::ROOT => ("majority-gone", self.members),
-                _ => ("group-majority-gone", nodes.len()),
-            };
-            if 2 * sound.filter(|host| host.is_up(time_us)).count() <= members {
-                *outside.faults.entry(kind).or_default() += 1;
-            }
-        }
-        self.look_for_the_end();
-    }
-
-    /// Plans the restart of nodes that have crashed by their own trigger.
-    fn pick_up(&mut self, time_us: u64) {
-        let others: Vec<Hlc> = self.hosts.iter().filter_map(Host::evaluated).collect();
-        let fallen = self.outside.crashes.iter_mut();
-        for crash in fallen.rev().take_while(|crash| crash.others_evaluated.is_empty()) {
-            crash.others_evaluated.clone_from(&others);
-        }
-        for (node, restart_after_us) in std::mem::take(&mut self.outside.fallen) {
-            if let Some(after_us) = restart_after_us {
-                let number = self.plan.len() as u32;
-                let at_us = time_us + after_us;
-                self.plan.push((at_us, Fault::Restart { node }));
-                self.outside.queue.push(at_us, Event::Fault { number });
             }
         }
     }

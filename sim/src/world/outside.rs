@@ -8,7 +8,7 @@ use std::rc::Rc;
 use plimsoll::driver::Answer;
 use plimsoll::driver::SpeculationBug;
 use plimsoll::groups::Given;
-use plimsoll::id::{ClusterId, Epoch, GenesisId, NodeId};
+use plimsoll::id::{ClusterId, Epoch, GenesisId, NodeId, TransactionId};
 use plimsoll::protocol::Bug;
 use plimsoll::protocol::config::Membership;
 use plimsoll::protocol::frame::Frame;
@@ -21,6 +21,7 @@ use plimsoll::transaction::Transaction;
 use plimsoll_workload::random::Seed;
 
 use super::crash::Crash;
+use super::divergence::FaultyMemory;
 use super::durability::Durability;
 use super::event::Event;
 use super::faults::FaultCounts;
@@ -45,6 +46,9 @@ pub(super) type Distort = Box<dyn Fn(usize, &mut plimsoll::protocol::Evaluated)>
 
 /// Transactions by their timestamps, shared with the owner of a world.
 pub(crate) type Noted = Rc<RefCell<BTreeMap<Timestamp, Transaction>>>;
+
+/// The id of each record that any replica has evaluated, shared with the owner of a world.
+pub(crate) type Positions = Rc<RefCell<BTreeMap<Timestamp, TransactionId>>>;
 
 /// Everything outside the nodes.
 pub(super) struct Outside {
@@ -89,6 +93,9 @@ pub(super) struct Outside {
     pub(super) distort: Option<Distort>,
     /// Where to note the transactions that nodes submit by themselves, or mark with a build.
     pub(super) of_schedule: Option<Noted>,
+    pub(super) positions: Option<Positions>,
+    /// The node whose memory is faulty.
+    pub(super) faulty_memory: Option<FaultyMemory>,
     pub(super) poison_call: Option<Rc<PoisonCall>>,
     /// How many times each kind of fault has happened to a machine.
     pub(super) faults: FaultCounts,
@@ -166,6 +173,8 @@ impl Outside {
             #[cfg(test)]
             distort: None,
             of_schedule: None,
+            positions: None,
+            faulty_memory: None,
             poison_call: None,
             for_subscriber: Vec::new(),
             for_consumer: Vec::new(),

@@ -104,7 +104,6 @@ impl<C: Clients> World<C> {
     pub(crate) fn let_rot(&mut self, spread: Spread, mut random: Stream) {
         for host in &mut self.hosts {
             host.cache_nothing(random.chance(0.5));
-            host.storage().has_damaged_peers = true;
         }
         self.rot = Some(Rot {
             spread,

@@ -101,6 +101,13 @@ impl StallMonitor {
         self.last_commit_us >= time_us
     }
 
+    /// Whether the plan of faults spares every node during this time.
+    pub(super) fn is_calm(&self, from_us: u64, for_us: u64) -> bool {
+        let mut moments_us = (from_us..=from_us + for_us).step_by(SAMPLE_US as usize);
+        let health = self.health.as_ref();
+        health.is_some_and(|health| moments_us.all(|at_us| health.impaired_at(at_us as f64 / 1e6).is_empty()))
+    }
+
     /// Notes that the cluster waits for its operator, as the manual allows.
     pub(super) fn excuse(&mut self) {
         self.stalled_us = 0;
@@ -134,7 +141,7 @@ impl<C: Clients> World<C> {
     /// Called at every sample.
     pub(super) fn look_for_a_stall(&mut self, time_us: u64) {
         let (monitor, nodes) = (&mut self.stalls, &self.hosts[..self.outside.topology.node_count()]);
-        let down = nodes.iter().filter(|host| !host.is_up(time_us));
+        let down = nodes.iter().filter(|host| !host.is_up(time_us) || host.has_diverged());
         monitor.down_us.extend(down.map(|host| (host.place(), time_us)));
         monitor.pending.retain(|_, (node, _)| nodes[*node].is_running());
         if time_us < monitor.last_commit_us + SAMPLE_US {

@@ -100,9 +100,8 @@ pub(super) struct Storage {
     options: StateOptions,
     /// Whether versions were lost since the last start that succeeded.
     are_versions_lost: bool,
-    /// Whether peers are damaged too. A repair of one group sets the versions of all aside, so it
-    /// could then take away the last good copy of another.
-    pub(super) has_damaged_peers: bool,
+    /// Whether it has the versions of a rebuild, and no log yet.
+    is_seeded: bool,
     /// The faults of earlier disks.
     happened: FaultCounts,
     copy: Option<Copied>,
@@ -168,7 +167,7 @@ impl Storage {
             is_rotten: false,
             options: STATE,
             are_versions_lost: false,
-            has_damaged_peers: false,
+            is_seeded: false,
             happened: FaultCounts::new(),
             copy: None,
             budget: None,
@@ -248,7 +247,7 @@ impl Storage {
             is_rotten: self.is_rotten,
             options: self.options,
             are_versions_lost: self.are_versions_lost,
-            has_damaged_peers: self.has_damaged_peers,
+            is_seeded: false,
             happened: FaultCounts::new(),
             copy: None,
             budget: self.budget,

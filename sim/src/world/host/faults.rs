@@ -11,7 +11,7 @@ use plimsoll::protocol::host::Restart;
 use plimsoll::protocol::node::Counters;
 use plimsoll::protocol::{Change, LogEntry};
 use plimsoll::thunk::Registry;
-use plimsoll::time::Timestamp;
+use plimsoll::time::{Hlc, Monotonic, Timestamp};
 use plimsoll::transaction::Record;
 use plimsoll::transaction::Transaction;
 use plimsoll_core::internal::engine::{Call, Engine, Input};
@@ -116,6 +116,11 @@ impl Host {
         }
     }
 
+    /// Whether a crash waits for its moment.
+    pub(in crate::world) fn is_armed(&self) -> bool {
+        self.armed.is_some()
+    }
+
     /// Something has happened for which a crash may wait. Returns whether the node has crashed
     /// because of it.
     pub(super) fn trip(&mut self, time_us: u64, what: fn(&mut Trigger) -> bool, outside: &mut Outside) -> bool {
@@ -177,6 +182,7 @@ impl Host {
             counted: Counters::default(),
             breaches: Vec::new(),
             dump: None,
+            has_diverged: false,
             unanswered_since_us: None,
         })
     }
@@ -338,19 +344,27 @@ impl Host {
 
     fn begin_again(&mut self) {
         if self.running.take().is_some() {
-            let gate = Gate::new(self.config.profile.submissions_max);
-            let engine = Engine::new(
-                self.config.clone(),
-                self.storage.shape(&self.genesis),
-                None,
-                POLICY,
-                Arc::clone(&gate),
-            );
-            let Ok(Found { stores, .. }) = self.storage.open(Vec::new()) else {
-                unreachable!("the disk is empty and sound")
-            };
-            self.running = Some(Running::new(engine, gate, stores));
+            self.open_first();
         }
+    }
+
+    /// Prepares the first node of a disk that is empty, or has only the versions of a rebuild.
+    pub(super) fn open_first(&mut self) {
+        let Ok(Found { stores, recovered, .. }) = self.storage.open(Vec::new()) else {
+            unreachable!("the disk is new and sound")
+        };
+        let flushed = stores.flushed();
+        let restart = (recovered.highest_covered() > Hlc::ZERO).then_some(Restart {
+            recovered: &recovered,
+            flushed: &flushed,
+            now: Monotonic(0),
+        });
+        let (shape, gate) = (
+            self.storage.shape(&self.genesis),
+            Gate::new(self.config.profile.submissions_max),
+        );
+        let engine = Engine::new(self.config.clone(), shape, restart, POLICY, Arc::clone(&gate));
+        self.running = Some(Running::new(engine, gate, stores));
     }
 
     /// Asks the node to resign.

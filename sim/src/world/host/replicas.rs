@@ -16,6 +16,7 @@ use plimsoll_workload::check::{EvaluatedTransaction, FinalEntry, ReplicaTrace};
 use super::super::caller::Caller;
 use super::super::event::content_of;
 use super::super::outcome::Rule;
+use super::super::outside::Outside;
 use super::Host;
 use plimsoll_core::internal::builds::Rollout;
 
@@ -51,6 +52,22 @@ impl Host {
         Some(engine.rollout(self.clock.now(time_us)))
     }
 
+    /// Whether the replica of a group that runs here is quarantined; `None` if there is none.
+    pub(in crate::world) fn is_quarantined(&self, group: GroupId) -> Option<bool> {
+        let (_, node) = self.engine().flat_map(Engine::nodes).find(|(of, _)| *of == group)?;
+        Some(node.quarantine().is_some())
+    }
+
+    /// Whether its worker has learnt of a quarantine. From then on the run does not count on it.
+    pub(in crate::world) fn note_divergence(&mut self) -> bool {
+        self.has_diverged = self.dump.is_some();
+        self.has_diverged
+    }
+
+    pub(in crate::world) fn has_diverged(&self) -> bool {
+        self.has_diverged
+    }
+
     /// The engine that runs here, if one does.
     pub(super) fn engine(&self) -> impl Iterator<Item = &Engine<Caller>> {
         self.running.iter().map(|running| &running.engine)
@@ -74,11 +91,18 @@ impl Host {
     }
 
     /// Notes the transactions that the worker reports.
-    pub(super) fn note_evaluated(&mut self, report: &Report) {
-        let noted = |settlement: &Settlement| EvaluatedTransaction {
-            timestamp: settlement.record,
-            id: settlement.id,
-            outcome_hash: content_of(&(settlement.effective, &settlement.outcome)),
+    pub(super) fn note_evaluated(&mut self, report: &Report, outside: &Outside) {
+        // A trail is lost with a snapshot, so the positions are also noted outside the machine.
+        let positions = outside.positions.as_ref().filter(|_| self.is_of_cluster(outside));
+        let noted = |settlement: &Settlement| {
+            if let Some(positions) = positions {
+                positions.borrow_mut().entry(settlement.record).or_insert(settlement.id);
+            }
+            EvaluatedTransaction {
+                timestamp: settlement.record,
+                id: settlement.id,
+                outcome_hash: content_of(&(settlement.effective, &settlement.outcome)),
+            }
         };
         // A void record leaves no trace, like one that a decree has cut off.
         let counts = |settlement: &&Settlement| !matches!(settlement.outcome, Outcome::Aborted(Abort::Void { .. }));
@@ -118,7 +142,11 @@ impl Host {
     /// Returns what each replica with keys has evaluated, and what it holds.
     pub(in crate::world) fn take_replicas(&mut self) -> Vec<ReplicaTrace> {
         // A disk that no longer belongs to the cluster says nothing about it.
-        let Some(running) = self.running.as_ref().filter(|_| !self.has_lost_disk) else {
+        let Some(running) = self
+            .running
+            .as_ref()
+            .filter(|_| !self.has_lost_disk && !self.has_diverged)
+        else {
             return Vec::new();
         };
         let has_groups = self.storage.layout().is_some();
@@ -164,7 +192,7 @@ impl Host {
 }
 
 /// The version of every key at `at`; `None` if the store has failed.
-fn entries(state: &DiskState, at: Hlc) -> Option<Vec<(Key, Versioned)>> {
+pub(in crate::world) fn entries(state: &DiskState, at: Hlc) -> Option<Vec<(Key, Versioned)>> {
     let query = Query::scan(Scan::forward(KeyRange::from(Key::default()), usize::MAX));
     state.read(at, &query).ok()?.ranges.pop()
 }

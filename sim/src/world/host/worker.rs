@@ -17,6 +17,7 @@ use plimsoll::key::Key;
 use plimsoll::protocol;
 use plimsoll::protocol::host::News;
 use plimsoll_core::internal::engine::{self, Done, Input, Question, Report, RunReader, RunWorker, Work};
+use plimsoll_core::internal::healing::on_diverged;
 
 use super::super::event::{Event, content_of};
 use super::super::outside::{Noted, Outside};
@@ -182,6 +183,11 @@ impl Host {
                 for (group, task) in tasks.iter_mut() {
                     if let engine::Task::Evaluate { batch, .. } = task {
                         note_own(batch, outside.of_schedule.as_ref());
+                        if let Some(faulty) = &mut outside.faulty_memory
+                            && faulty.corrupt(self.place, batch)
+                        {
+                            on_diverged(&mut outside.watcher, *group, self.id);
+                        }
                         if let Some(planted) = outside.planted.filter(|_| *group == GroupId::ROOT) {
                             planted.reorder(self.place, Arc::make_mut(batch));
                         }
@@ -253,7 +259,7 @@ impl Host {
             Done::Report(report) => {
                 #[cfg(test)]
                 let report = outside.distorted(self.place, report);
-                self.note_evaluated(&report);
+                self.note_evaluated(&report, outside);
                 if let Some((call, running)) = outside.poison_call.as_ref().zip(self.running.as_ref()) {
                     call.note_skip(|record| plimsoll_core::internal::builds::is_skipped(running.engine.node(), record));
                 }
@@ -305,7 +311,7 @@ impl Host {
             Finished::Report(report) => {
                 let content = match &report {
                     Report::News { news, .. } => news.iter().fold(0, content_of_news),
-                    Report::Applied | Report::Repair(_) => 0,
+                    Report::Applied | Report::Repair(_) | Report::JournalSynced(_) => 0,
                     Report::Flush { flush, .. } => content_of(&flush.bound()),
                     Report::Pressure(pressure) => content_of(&format!("{pressure:?}")),
                     Report::Agenda(agenda) => content_of(&format!("{agenda:?}")),

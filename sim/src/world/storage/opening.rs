@@ -7,15 +7,16 @@ use plimsoll::driver::{LogWriter, Reader, Shape, Worker};
 use plimsoll::groups::{GroupId, GroupSet};
 use plimsoll::protocol::config::Membership;
 use plimsoll::protocol::{LogEntry, Recovered};
-use plimsoll::replica::{DiskState, Identity, Repair, repair};
+use plimsoll::replica::{DiskState, Identity, Repair, Seed};
 use plimsoll::store::StoreError;
 use plimsoll::store::disk;
 
 use plimsoll::time::Hlc;
 use plimsoll_core::internal::cold::patient;
 use plimsoll_core::internal::healing::{self, Opening};
-use plimsoll_core::internal::{Depth, Inspection};
+use plimsoll_core::internal::{Depth, Inspection, repair_versions};
 
+use super::super::afterlife::copy_versions;
 use super::super::journal::Results;
 use super::super::section::{Section, Sections};
 use super::{Bounds, POLICY, RUN_BYTES, SEGMENTS, STATE, Storage, Stores};
@@ -62,7 +63,10 @@ impl Storage {
         self.open_identity(&*disk)?;
         let (opening, mut states) = self.open_states(&disk)?;
         let opened = opening.log((&disk, self.id), (SEGMENTS, RUN_BYTES), &mut |_, _| {});
-        let (log, mut recovered) = opened.map_err(|error| self.judge(error))?;
+        let (mut log, mut recovered) = opened.map_err(|error| self.judge(error))?;
+        if std::mem::take(&mut self.is_seeded) {
+            Seed::sow(&*disk, &mut log, &mut recovered).map_err(|error| self.judge(error))?;
+        }
         for (group, state) in &states {
             state
                 .check_reach(log.needs_versions(*group))
@@ -196,15 +200,11 @@ impl Storage {
             if !self.is_rotten && self.budget.is_none() {
                 return Err(Trouble::Broken(why.to_string()));
             }
-            let sections: Vec<_> = held.iter().map(|group| Section::of(disk, group)).collect();
-            let is_safe = sections.is_empty() || !self.has_damaged_peers;
-            let repaired = is_safe
-                .then(|| repair(disk, &sections, SEGMENTS, STATE.cache_bytes))
-                .transpose();
-            let is_dropped = matches!(repaired.map_err(|error| self.judge(error))?, Some(Repair::Dropped(_)));
+            let dropped = self.repair(disk, held).map_err(|error| self.judge(error))?;
+            let is_dropped = !dropped.is_empty();
             if is_dropped {
-                self.flushed.clear();
-                opening = Opening::default();
+                self.flushed.retain(|group, _| !dropped.contains(group));
+                (opening, _) = self.inspect(disk).map_err(|error| self.judge(error))?;
             }
             self.are_versions_lost = true;
             *self
@@ -227,6 +227,35 @@ impl Storage {
             states.insert(group, state);
         }
         Ok((opening, states))
+    }
+
+    /// Does what `plimsoll repair` does, and returns the groups whose versions it has set aside.
+    fn repair(&self, disk: &Arc<dyn disk::Disk>, held: GroupSet) -> Result<Vec<GroupId>, StoreError> {
+        let Some(inspection) = Inspection::of(disk)? else {
+            return Ok(Vec::new());
+        };
+        let groups = held.iter().chain([GroupId::ROOT]);
+        let disks = groups.map(|group| (group, Section::of(disk, group))).collect();
+        let has_peers =
+            (self.layout.as_ref()).is_some_and(|layout| held.iter().all(|one| layout.members(one).len() > 1));
+        // Simulated nodes keep no account of the programs that have run.
+        let (repair, dropped) = repair_versions(&inspection, &disks, has_peers, true)?;
+        assert_eq!(matches!(repair, Repair::Dropped(_)), !dropped.is_empty());
+        Ok(dropped)
+    }
+
+    /// Replaces the disk by one with the versions of a rebuild. Returns the groups that it holds.
+    pub(in crate::world) fn seed(&mut self, versions: &Arc<dyn disk::Disk>, bound: Hlc) -> Vec<GroupId> {
+        self.replace(self.id);
+        let disk: Arc<dyn disk::Disk> = Arc::new(self.disk.clone());
+        let groups = Vec::from_iter(self.held(None).iter().chain([GroupId::ROOT]));
+        for group in &groups {
+            copy_versions(&*Section::of(versions, *group), &*Section::of(&disk, *group));
+            self.flushed.insert(*group, bound);
+        }
+        Seed(self.flushed.clone()).save(&*disk).expect("the disk is new");
+        self.is_seeded = true;
+        groups
     }
 
     /// Checks that the versions of a group were found at a bound that was durable.

@@ -1,0 +1,134 @@
+//! The afterlife of a run: its database is rebuilt, or restored to an earlier moment, and the same
+//! clients, workers and feed go on with the new one, under the same checks.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use plimsoll::key::{Key, Value};
+use plimsoll::thunk::{Registry, Restoring};
+use plimsoll::time::Timestamp;
+use plimsoll_core::internal::Administer;
+use plimsoll_core::internal::builds::build_of;
+use plimsoll_core::internal::restores::IMPORTING;
+use plimsoll_workload::random::Seed;
+
+use super::replay::{Outcomes, Replay};
+use super::scripts::Drawn;
+use super::seed::SeedRun;
+use super::seen::Sight;
+use super::state::Entries;
+use super::{Kit, drawn};
+use crate::clock::START_UNIX_MS;
+use crate::scenario::{Problem, Scenario};
+use crate::world::afterlife::Rebuilt;
+use crate::world::consumer::Sink;
+
+/// Long enough for what was due at the moment of the backup, and for a deploy.
+const LOAD_S: f64 = 4.0;
+
+/// So many rows go into one transaction, as in a real restore.
+const ROWS_AT_ONCE: usize = 500;
+
+/// What a run leaves behind.
+#[derive(Default)]
+pub(super) struct Remains {
+    pub(super) sink: Rc<RefCell<Sink>>,
+    /// The last rebuild that has lost nothing.
+    pub(super) rebuilt: Option<Rebuilt>,
+    /// Snapshots of the whole database from times at which it had the tables of the first program.
+    pub(super) backups: Vec<Entries>,
+}
+
+/// What an afterlife begins with.
+pub(super) struct Origin {
+    /// How much later than the first run it begins.
+    pub(super) later_us: u64,
+    pub(super) sink: Rc<RefCell<Sink>>,
+    pub(super) data: Data,
+}
+
+pub(super) enum Data {
+    Rebuilt(Rebuilt),
+    Backup(Entries),
+}
+
+impl Origin {
+    pub(super) fn rebuilt(&self) -> Option<&Rebuilt> {
+        match &self.data {
+            Data::Rebuilt(rebuilt) => Some(rebuilt),
+            Data::Backup(_) => None,
+        }
+    }
+}
+
+/// What was seen of the whole database while it had the tables of the first program, into which it
+/// is restored.
+pub(super) fn backups(replay: &Replay<'_>, outcomes: &Outcomes) -> Vec<Entries> {
+    let tables = |registry: &Registry| Vec::from_iter(registry.tables().map(|table| table.thunk()));
+    let first = tables(&replay.registries[0]);
+    let is_alike = |build| {
+        let mut registries = replay.registries.iter();
+        registries.any(|registry| build_of(registry) == Some(build) && tables(registry) == first)
+    };
+    let fits = |sight: &&Sight| {
+        let switch = outcomes.switches.iter().rfind(|(switched, _)| *switched <= sight.at);
+        replay.seen.prepared <= Some(Timestamp::last_at(sight.at)) && switch.is_some_and(|(_, build)| is_alike(*build))
+    };
+    // Those of the end have nothing under way.
+    let (end, sights) = (outcomes.order.last().map(|(at, _)| at.hlc), &replay.seen.sights);
+    let earlier = sights.iter().filter(|sight| Some(sight.at) < end);
+    Vec::from_iter(earlier.filter(fits).map(|sight| sight.entries.clone()))
+}
+
+/// The transactions that load a backup. Jobs and actions wait until the last of them.
+pub(super) fn restore(backup: &Entries) -> Vec<Drawn> {
+    let marker = |value: Option<Value>| vec![(Key::from(Restoring::UNFINISHED), value)];
+    let rows = Vec::from_iter(backup.iter().map(|(key, row)| (key.clone(), Some(row.value.clone()))));
+    let mut steps = vec![marker(Some(IMPORTING.into()))];
+    steps.extend(rows.chunks(ROWS_AT_ONCE).map(<[_]>::to_vec));
+    steps.push(marker(None));
+    Vec::from_iter(steps.into_iter().map(|rows| drawn(&Administer::Load(rows))))
+}
+
+impl Kit {
+    /// Runs the afterlife of `run`, and adds its verdicts to that.
+    pub(super) fn live_on(
+        &self,
+        scenario: &Scenario,
+        seed: u64,
+        run: &mut SeedRun,
+        mut remains: Remains,
+    ) -> Result<(), Vec<Problem>> {
+        let mut random = Seed(seed).stream("kit.afterlife");
+        let count = remains.backups.len() as u64;
+        let backup = (count > 0).then(|| remains.backups.swap_remove(random.below(count) as usize));
+        let (kind, data) = match (remains.rebuilt, backup) {
+            (Some(rebuilt), backup) if backup.is_none() || random.chance(0.5) => ("rebuilt", Data::Rebuilt(rebuilt)),
+            (_, Some(backup)) => ("restored", Data::Backup(backup)),
+            (_, None) => {
+                run.faults.insert("afterlife-left-out".to_owned(), 1);
+                return Ok(());
+            }
+        };
+        // A wrong clock may have carried the first cluster's time ahead.
+        let stored_ms = match &data {
+            Data::Rebuilt(rebuilt) => rebuilt.bound.unix_millis().saturating_sub(START_UNIX_MS),
+            Data::Backup(_) => 0,
+        };
+        let origin = Origin {
+            later_us: (stored_ms.max(run.virtual_us / 1_000) + 1_000) * 1_000,
+            sink: remains.sink,
+            data,
+        };
+        let mut calm = scenario.clone();
+        (calm.faults, calm.world.load_s) = (Default::default(), LOAD_S);
+        let (after, _) = self.live(&calm, random.bits(), None, Some(&origin))?;
+
+        run.faults.insert(format!("afterlife-{kind}"), 1);
+        run.committed += after.committed;
+        let renamed = after.verdicts.into_iter();
+        run.verdicts
+            .extend(renamed.map(|(check, verdict)| (format!("{check} of the {kind} database"), verdict)));
+        Ok(())
+    }
+}

@@ -209,6 +209,11 @@ fn a_diverged_replica_stays_out_of_service() {
     assert!(sweep([Draw::of(26)]).contains_key("divergence"));
 }
 
+#[test]
+fn the_others_go_on_when_the_only_coordinator_diverges() {
+    assert!(sweep([Draw::of(33)]).contains_key("divergence"));
+}
+
 /// The only node that has run the call is lost, and its journal is among the sources.
 #[test]
 fn a_rebuild_leaves_a_voided_call_void() {

@@ -113,6 +113,7 @@ async fn an_embedded_database_opens_beside_its_quarantined_replica() {
     let folder = tempfile::tempdir().unwrap();
     let open = async || {
         embedded(folder.path(), 3)
+            .evaluate_once()
             .table(BALANCES)
             .thunk::<FirstWins>()
             .open()

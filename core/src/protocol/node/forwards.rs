@@ -166,11 +166,13 @@ impl GroupState {
         }
     }
 
+    /// A quarantined node may: its stream is not in doubt, and it may be the only coordinator.
     fn may_issue_for_others(&self, process: &Process) -> bool {
         self.is_issuing(process)
             && self.check_coordinates().is_ok()
             && self.check_stays().is_ok()
-            && self.check_serves(process).is_ok()
+            && self.check_admitted(process).is_ok()
+            && self.is_member()
     }
 
     /// Notes that the promise has been made for which a strict read waits.

@@ -119,11 +119,12 @@ impl Work {
                     Self::Groups { tasks, behind }
                 }
             },
-            engine::Work::Resume => Self::Groups {
+            // The released work cannot sync the journal, so a node under it stays unready.
+            engine::Work::Resume | engine::Work::SyncJournal(_) => Self::Groups {
                 tasks: Vec::new(),
                 behind: SyncMark::default(),
             },
-            engine::Work::Repair(..) | engine::Work::SyncJournal(_) => unreachable!("{INTERNAL}"),
+            engine::Work::Repair(..) => unreachable!("{INTERNAL}"),
             engine::Work::Load(registry) => Self::Load(registry),
             engine::Work::EndFlush(flushed) => Self::EndFlush(flushed),
             engine::Work::Suspect { group, between } => Self::Suspect { group, between },

@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use plimsoll::prelude::*;
 use plimsoll_sim::internal::{KitFeatures, Spread, run_once, with_features};
@@ -48,7 +49,8 @@ impl Draw {
             fed_table: ["orders", "ledger"].get(random.below(3) as usize).copied(),
             diverges,
             loses_evaluator: may_lose && Seed(seed).stream("loss").chance(0.4),
-            has_afterlife: true,
+            // Long enough for what was due at the moment of the backup, and for a deploy.
+            afterlife: Some(Duration::from_secs(4)),
             ..KitFeatures::default()
         };
         Self {
@@ -63,12 +65,18 @@ impl Draw {
 
     /// Faults may follow each other so closely that no commit is due until the load ends. Such a
     /// run shows nothing, so it is repeated with the same faults and a longer load.
-    fn run(self) -> Result<Passed, Vec<(String, String)>> {
+    fn run(mut self) -> Result<Passed, Vec<(String, String)>> {
         match run_once(&self.kit(), self.seed) {
             Err(checks) if checks.iter().all(|(check, _)| check == "work") => {
                 println!("seed {} has committed nothing, and gets a longer load", self.seed);
                 let extra_load_s = 10.0;
                 run_once(&Self { extra_load_s, ..self }.kit(), self.seed)
+            }
+            // A deploy can take as long, if its builds are lost one after the other.
+            Err(checks) if checks.iter().all(|(check, _)| check.starts_with("work of the")) => {
+                println!("the afterlife of seed {} gets a longer load", self.seed);
+                self.features.afterlife = Some(Duration::from_secs(14));
+                run_once(&self.kit(), self.seed)
             }
             result => result,
         }
@@ -223,7 +231,7 @@ fn a_rebuild_leaves_a_voided_call_void() {
 
 #[test]
 fn a_restore_changes_no_idempotency_key() {
-    assert!(sweep([Draw::of(9)]).contains_key("afterlife-restored"));
+    assert!(sweep([Draw::of(12)]).contains_key("afterlife-restored"));
 }
 
 #[test]

@@ -23,9 +23,6 @@ use crate::scenario::{Problem, Scenario};
 use crate::world::afterlife::Rebuilt;
 use crate::world::consumer::Sink;
 
-/// Long enough for what was due at the moment of the backup, and for a deploy.
-const LOAD_S: f64 = 4.0;
-
 /// So many rows go into one transaction, as in a real restore.
 const ROWS_AT_ONCE: usize = 500;
 
@@ -120,9 +117,7 @@ impl Kit {
             sink: remains.sink,
             data,
         };
-        let mut calm = scenario.clone();
-        (calm.faults, calm.world.load_s) = (Default::default(), LOAD_S);
-        let (after, _) = self.live(&calm, random.bits(), None, Some(&origin))?;
+        let (after, _) = self.live(scenario, random.bits(), None, Some(&origin))?;
 
         run.faults.insert(format!("afterlife-{kind}"), 1);
         run.committed += after.committed;

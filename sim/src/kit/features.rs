@@ -34,9 +34,9 @@ pub struct KitFeatures {
     pub has_poison_call: bool,
     /// One replica diverges, and is restarted once it is quarantined.
     pub diverges: bool,
-    /// The cluster is rebuilt on the side now and then, and the run goes on in a database that is
-    /// rebuilt or restored.
-    pub has_afterlife: bool,
+    /// The cluster is rebuilt on the side now and then, and the run goes on for so long in a database
+    /// that is rebuilt or restored.
+    pub afterlife: Option<std::time::Duration>,
     /// Nodes have no build unless they deploy, for seeds that tests have pinned for their trace.
     pub is_pinned: bool,
 }

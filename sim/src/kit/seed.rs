@@ -120,8 +120,10 @@ impl Kit {
         timetable: Option<&[Departure]>,
     ) -> Result<SeedRun, Vec<Problem>> {
         let (mut run, remains) = self.live(scenario, seed, timetable, None)?;
-        if self.features.has_afterlife && run.failures().is_empty() {
-            self.live_on(scenario, seed, &mut run, remains)?;
+        if let Some(load) = self.features.afterlife.filter(|_| run.failures().is_empty()) {
+            let mut calm = scenario.clone();
+            (calm.faults, calm.world.load_s) = (Default::default(), load.as_secs_f64());
+            self.live_on(&calm, seed, &mut run, remains)?;
         }
         Ok(run)
     }
@@ -249,7 +251,7 @@ impl Kit {
         }
         let wrong_upto =
             (self.features.diverges && is_first).then(|| world.let_diverge(Seed(seed).stream("divergence")));
-        let rebuilds = (self.features.has_afterlife && is_first)
+        let rebuilds = (self.features.afterlife.is_some() && is_first)
             .then(|| world.rebuild_on_the_side(registries.clone(), Seed(seed).stream("rebuilds")));
         let sink = origin.map(|origin| Rc::clone(&origin.sink)).unwrap_or_default();
         if let Some(table) = self.features.fed_table {
@@ -361,7 +363,7 @@ impl Kit {
         let remains = Remains {
             sink,
             rebuilt: rebuilds.pop(),
-            backups: match self.features.has_afterlife && is_first {
+            backups: match self.features.afterlife.is_some() && is_first {
                 true => backups(&replay, &outcomes),
                 false => Vec::new(),
             },

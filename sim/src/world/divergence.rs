@@ -43,7 +43,8 @@ pub(crate) type WrongUpto = Rc<Cell<Option<Hlc>>>;
 
 pub(super) struct FaultyMemory {
     place: usize,
-    has_struck: bool,
+    /// The time of the record that it has changed.
+    struck: Option<Hlc>,
 }
 
 pub(super) struct Divergence {
@@ -88,9 +89,9 @@ impl FaultyMemory {
         let Some(index) = found.filter(|_| place == self.place) else {
             return false;
         };
-        let (_, record) = &mut Arc::make_mut(batch).records[index];
+        let (at, record) = &mut Arc::make_mut(batch).records[index];
         Arc::make_mut(record).transaction.arguments = arguments(&write(WRONG)).expect("a write can be encoded");
-        self.has_struck = true;
+        self.struck = Some(at.hlc);
         true
     }
 }
@@ -117,25 +118,42 @@ impl<C: Clients> World<C> {
     }
 
     pub(super) fn has_unnoticed_divergence(&self) -> bool {
-        self.is_about_to_diverge() && self.outside.faulty_memory.as_ref().is_some_and(|one| one.has_struck)
+        self.is_about_to_diverge() && self.struck().is_some()
+    }
+
+    fn struck(&self) -> Option<Hlc> {
+        self.outside.faulty_memory.as_ref()?.struck
+    }
+
+    /// Whether the victim has never got the write, or has passed it without the wrong value: the record
+    /// was void, or its result has come from another replica.
+    fn is_spared(&self, victim: &Host, group: GroupId) -> bool {
+        self.struck().is_none_or(|struck| {
+            let passed = victim.bounds().find(|(of, bound)| *of == group && *bound >= struck);
+            let rows = passed.and_then(|(_, bound)| victim.entries(group, bound));
+            rows.is_some_and(|rows| rows.iter().all(|(_, row)| row.value != Value::from(WRONG)))
+        })
     }
 
     /// Called at every sample.
     pub(super) fn step_divergence(&mut self, time_us: u64) {
         let Some(mut own) = self.divergence.take() else { return };
-        let has_struck = self.outside.faulty_memory.as_ref().is_some_and(|one| one.has_struck);
+        let has_struck = self.struck().is_some();
         match own.stage {
             Stage::Waiting { from_us } if from_us <= time_us => {
                 if let Some(victim) = self.choose_victim(time_us, &mut own) {
                     self.outside.faulty_memory = Some(FaultyMemory {
                         place: victim,
-                        has_struck: false,
+                        struck: None,
                     });
+                    tracing::info!(time_us, place = victim, group = %own.group, "a faulty memory awaits a write");
                     self.hosts[victim].submit(time_us, MARK, &write(RIGHT), &mut self.outside);
                     own.stage = Stage::Submitted { victim, at_us: time_us };
                 }
             }
-            Stage::Submitted { at_us, .. } if !has_struck && time_us >= at_us + ARRIVES_US => {
+            Stage::Submitted { victim, at_us }
+                if time_us >= at_us + ARRIVES_US && self.is_spared(&self.hosts[victim], own.group) =>
+            {
                 (self.outside.faulty_memory, own.stage) = (None, Stage::Over);
             }
             Stage::Submitted { victim, .. } if has_struck && self.hosts[victim].note_divergence() => {

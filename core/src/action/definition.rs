@@ -64,9 +64,9 @@ pub trait Action: Serialize + DeserializeOwned + Send + 'static {
         enqueue(self, tx, at, None)
     }
 
-    /// Like [`enqueue`](Self::enqueue), but the action's id, and so its [idempotency key](Run::key),
-    /// follows from its name and `key` alone. Use it if the same effect may be asked for twice, as
-    /// when a client repeats an order that a restore has lost.
+    /// Like [`enqueue`](Self::enqueue), but the action's id, and so its
+    /// [idempotency key](Run::key), follows from its name and `key` alone. Use it if the same
+    /// effect may be asked for twice, as when a client repeats an order that a restore has lost.
     ///
     /// While an action of this name and key has not ended, this only returns its id.
     ///

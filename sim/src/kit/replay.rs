@@ -412,7 +412,7 @@ mod tests {
     use crate::clock::START_UNIX_MS;
 
     fn second(number: u64) -> Hlc {
-        Hlc::ZERO.plus(std::time::Duration::from_millis(START_UNIX_MS + 1_000 * number))
+        Hlc::from_unix_millis(START_UNIX_MS + 1_000 * number)
     }
 
     /// The only replica got the first 5 s by a snapshot. A write without an answer was evaluated at

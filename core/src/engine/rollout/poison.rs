@@ -76,8 +76,8 @@ impl Poison {
     }
 }
 
-/// The calls of the program before which groups here have stopped, because they have crashed earlier
-/// processes or were still running when those were stopped.
+/// The calls of the program before which groups here have stopped, because they have crashed
+/// earlier processes or were still running when those were stopped.
 fn own_stops(cx: &Context) -> impl Iterator<Item = (GroupId, (Timestamp, Build))> {
     cx.owners().filter(|_| names_trust(cx)).filter_map(|(group, node)| {
         let at = node.stands_before()?.at;
@@ -88,8 +88,8 @@ fn own_stops(cx: &Context) -> impl Iterator<Item = (GroupId, (Timestamp, Build))
     })
 }
 
-/// Evaluates again what was still running when the last process was stopped, once another member has
-/// shown that it ends. This is for records without a build, whose results nodes do not copy.
+/// Evaluates again what was still running when the last process was stopped, once another member
+/// has shown that it ends. This is for records without a build, whose results nodes do not copy.
 pub(super) fn pardon_slow_records(cx: &mut Context) {
     let has_ended_elsewhere = |(_, node): (GroupId, &Node)| {
         let at = node.stands_before().filter(|stop| stop.is_registered)?.at;

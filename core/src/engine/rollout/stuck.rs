@@ -84,8 +84,8 @@ impl Stuck {
         }
     }
 
-    /// The first record at which all live nodes of the active build in some group are stuck, if this
-    /// node has copied all that their journals have.
+    /// The first record at which all live nodes of the active build in some group are stuck, if
+    /// this node has copied all that their journals have.
     fn record_of_all(&self, cx: &Context, following: &Following, now: Monotonic) -> Option<Timestamp> {
         let (&(group, _), &(record, _)) = self.reports.iter().min_by_key(|(_, (record, _))| *record)?;
         let active = cx.active_build().filter(|_| cx.follows(cx.id()))?;

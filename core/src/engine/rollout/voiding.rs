@@ -300,8 +300,8 @@ pub(super) fn blocked_by_build(cx: &Context, following: &Following, now: Monoton
     })
 }
 
-/// The sets of members that a proposal may ask, in the order of preference. One that cannot evaluate
-/// may not be able to promise either, so it is asked only if the others do not suffice.
+/// The sets of members that a proposal may ask, in the order of preference. One that cannot
+/// evaluate may not be able to promise either, so it is asked only if the others do not suffice.
 fn candidates(cx: &Context, now: Monotonic) -> impl Iterator<Item = Vec<NodeId>> {
     let live = cx.live_members(now);
     let mut fit = live.clone();

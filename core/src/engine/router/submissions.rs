@@ -1,5 +1,5 @@
-//! Routes a transaction from its admission to the host: it is stamped, and may need a look-up of its
-//! id, a dry run or claims.
+//! Routes a transaction from its admission to the host: it is stamped, and may need a look-up of
+//! its id, a dry run or claims.
 
 use super::Engine;
 use crate::engine::admission::claims::ClaimStep;

@@ -1,9 +1,9 @@
 //! Puts the state of a new database together from the replicas of a stopped one.
 //!
 //! The versions of one source are copied, and the records above them in the logs of all sources are
-//! applied. The shell opens the sources, copies files, and gives the result to the new replicas. See
-//! `docs/operate/recovery.md#rebuilding`. Tests: `tests/deploys/rebuild.rs`, and the simulator's
-//! afterlife.
+//! applied. The shell opens the sources, copies files, and gives the result to the new replicas.
+//! See `docs/operate/recovery.md#rebuilding`. Tests: `tests/deploys/rebuild.rs`, and the
+//! simulator's afterlife.
 
 mod groups;
 mod replay;

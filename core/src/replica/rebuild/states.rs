@@ -60,7 +60,8 @@ impl Gathered {
     }
 
     /// Ends the feeds, whose consumers may have read from a replica that had diverged. If
-    /// transactions may be lost, history begins `now`, so that no watch resumes which has seen them.
+    /// transactions may be lost, history begins `now`, so that no watch resumes which has seen
+    /// them.
     ///
     /// # Errors
     ///

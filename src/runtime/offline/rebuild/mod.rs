@@ -151,9 +151,10 @@ impl Plimsoll {
     /// after the replicas have diverged.
     ///
     /// A source is the folder of a node, of an embedded database, or `replica-N` in that. The state
-    /// of the first one that is not quarantined is kept. The others only add transactions that it has not evaluated. No
-    /// source is changed, and the new database shares no identity with them. With groups, the
-    /// sources must together hold every group. [Feeds](crate::guide::feeds) start over.
+    /// of the first one that is not quarantined is kept. The others only add transactions that it
+    /// has not evaluated. No source is changed, and the new database shares no identity with them.
+    /// With groups, the sources must together hold every group. [Feeds](crate::guide::feeds) start
+    /// over.
     ///
     /// ```
     /// # #[tokio::main]

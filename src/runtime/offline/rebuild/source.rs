@@ -1,4 +1,5 @@
-//! The data directories from which a database is rebuilt. They are locked and read, but not changed.
+//! The data directories from which a database is rebuilt. They are locked and read, but not
+//! changed.
 
 use std::cmp::Reverse;
 use std::fs;

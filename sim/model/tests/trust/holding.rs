@@ -1,10 +1,10 @@
 //! The rules by which results are held, released and voided.
 //!
 //! Until an outage, any member may run a record and any voiding may be proposed, so builds,
-//! restarts and failure detection need no steps of their own.
+//! restarts and beliefs about liveness or fitness need no steps of their own.
 
 use super::search::{Set, contains, is_majority, select};
-use super::state::{EPOCHS, Epoch, JOINER, LEAVER, Node, Scene, State};
+use super::state::{EPOCHS, Epoch, Fault, JOINER, LEAVER, Node, Scene, State, UNFIT};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
@@ -31,6 +31,11 @@ pub(super) enum Bug {
     DoubtIgnored,
     UntrustedDoubts,
     ChainVoidedInPart,
+    // Fitness.
+    UnfitCountsAsEvaluator,
+    UnfitAlwaysAsked,
+    UnfitNeverAsked,
+    UnfitNeedsNoConsent,
     // Replacements.
     OldMembersUnasked,
     NewMembersUnasked,
@@ -71,7 +76,8 @@ pub(super) enum Action {
     Replace,
 }
 
-/// The nodes that stay up from some moment on, and those of them that have the records' build.
+/// The nodes that stay up and fit from some moment on, and the nodes that are heard and have the
+/// records' build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Outage {
     pub(super) live: Set,
@@ -106,7 +112,7 @@ impl Model {
             }
         }
         let may_decide = match self.outage {
-            Some(outage) => outage.evaluators == 0 && state.epoch + 1 < EPOCHS,
+            Some(outage) => !self.has_evaluator(outage) && state.epoch + 1 < EPOCHS,
             None => state.epoch < self.scene.decrees,
         };
         if may_decide {
@@ -126,6 +132,13 @@ impl Model {
 
     fn is_live(&self, node: usize) -> bool {
         self.outage.is_none_or(|outage| contains(outage.live, node))
+    }
+
+    fn has_evaluator(&self, outage: Outage) -> bool {
+        match self.has(Bug::UnfitCountsAsEvaluator) {
+            true => outage.evaluators != 0,
+            false => outage.evaluators & outage.live != 0,
+        }
     }
 
     /// Whether the node is a member or a learner, as far as it knows.
@@ -355,7 +368,8 @@ impl Model {
     /// neither its journal nor doubt.
     fn consents(&self, state: &State, me: usize, first: usize, voided: Set) -> bool {
         let node = &state.nodes[me];
-        if node.epoch < state.epoch || node.has_promised || !self.answers_prepare(state, me) {
+        let can_promise = self.is_live(me) || me == UNFIT && self.scene.fault == Some(Fault::Quarantine);
+        if node.epoch < state.epoch || node.has_promised || !can_promise || !self.gets_prepare(state, me) {
             false
         } else if contains(self.scene.records[first].trusted, me) {
             let may_have_applied = (node.journal | node.passed()) & voided != 0 || node.is_deleted;
@@ -365,8 +379,21 @@ impl Model {
         }
     }
 
-    fn answers_prepare(&self, state: &State, me: usize) -> bool {
-        self.is_live(me) && (self.scene.has_groups || contains(self.scene.members(state.is_replaced), me))
+    fn gets_prepare(&self, state: &State, me: usize) -> bool {
+        self.scene.has_groups || contains(self.scene.members(state.is_replaced), me)
+    }
+
+    /// A proposer waits for all fit members, and for an unfit one only if R-2 requires that.
+    fn awaited(&self, state: &State, trusted: Set) -> Set {
+        let fit = select(self.scene.nodes(), |me| {
+            self.is_live(me) && self.gets_prepare(state, me)
+        });
+        let asks_unfit = match self.bug {
+            Some(Bug::UnfitAlwaysAsked) => true,
+            Some(Bug::UnfitNeverAsked) => false,
+            _ => !self.may_void(state, fit, trusted),
+        };
+        if asks_unfit { fit | self.scene.unfit() } else { fit }
     }
 
     fn decide(&self, state: &State, steps: &mut Steps) {
@@ -375,20 +402,15 @@ impl Model {
         let asked = select(nodes, |me| {
             state.nodes[me].has_promised && state.nodes[me].epoch == state.epoch
         });
-        // A proposer waits for all that it hears, so progress must not rest on leaving one out.
-        let has_all = self.outage.is_none() || asked == select(nodes, |me| self.answers_prepare(state, me));
+        let trusted = self.scene.records[voided.trailing_zeros() as usize].trusted;
+        // Progress must not rest on leaving out a member that the proposer waits for.
+        let has_all = self.outage.is_none() || asked == self.awaited(state, trusted);
         let mut decide = |action, voided: Set| {
             let (mut next, void) = (*state, state.latest().void | voided);
             next.decide(Epoch { void, ..state.latest() });
             steps.push((action, next));
         };
-        if has_all
-            && self.may_void(
-                state,
-                asked,
-                self.scene.records[voided.trailing_zeros() as usize].trusted,
-            )
-        {
+        if has_all && self.may_void(state, asked, trusted) {
             decide(Action::Void, voided);
         }
         // A failed proposal matters only if another decree can follow.
@@ -413,8 +435,12 @@ impl Model {
             true => 2 * seats <= self.scene.size || self.has(Bug::RootMajorityVoids),
             false => is_majority(asked, old) && is_majority(asked, new) || self.has(Bug::MinorityVoids),
         };
+        let needed = match self.has(Bug::UnfitNeedsNoConsent) {
+            true => trusted & !self.scene.unfit(),
+            false => trusted,
+        };
         has_quorum
-            && (unasked & trusted == 0 || self.has(Bug::TrustedUnasked))
+            && (unasked & needed == 0 || self.has(Bug::TrustedUnasked))
             && (unasked == 0 || !self.has(Bug::EveryoneAsked))
     }
 

@@ -5,13 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::holding::{Model, Outage};
 use super::search::{Counterexample, Property, Set, contains, is_majority, reaches, select};
-use super::state::{Node, Scene, State};
+use super::state::{Fault, Node, Scene, State, UNFIT};
 
 /// Why a record may wait for its build, if no live node has its result or can run it. In each case
 /// a caller may have been answered, for all that the live nodes know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Wait {
     TrustedIsDown,
+    /// A trusted member is heard, but cannot promise that it has no result.
+    TrustedCannotPromise,
+    /// A trusted member has the only result, and keeps it back because it may be wrong.
+    TrustedIsQuarantined,
     TrustedLostPower,
     /// Another membership or seating since the record has no live majority.
     OtherMajorityIsDown,
@@ -19,9 +23,14 @@ pub(super) enum Wait {
 
 fn excuse(scene: &Scene, state: &State, Outage { live, evaluators }: Outage) -> Option<Wait> {
     let [old, new] = scene.memberships(state);
+    let evaluators = evaluators & live;
+    let heard = live | scene.unfit();
+    let doubting = heard & select(scene.nodes(), |node| state.nodes[node].has_doubt);
+    let unfit = &state.nodes[UNFIT];
     let live_with = |test: &dyn Fn(&Node) -> bool| live & select(scene.nodes(), |node| test(&state.nodes[node]));
     scene.records.iter().enumerate().find_map(|(index, record)| {
-        // A snapshot serves the runner group but not the partner, and its owner cannot run the record.
+        // A snapshot serves the runner group but not the partner, and its owner cannot run the
+        // record.
         let snapshots = live_with(&|node| contains(node.installed, index));
         let partner_waits = scene.has_partner && !contains(state.partner_passed, index);
         let sources = if partner_waits {
@@ -29,11 +38,16 @@ fn excuse(scene: &Scene, state: &State, Outage { live, evaluators }: Outage) -> 
         } else {
             evaluators | snapshots
         };
+        let trusted_fault = scene.fault.filter(|_| contains(record.trusted, UNFIT));
         if sources | live_with(&|node| contains(node.journal, index)) != 0 || contains(state.latest().void, index) {
             None
-        } else if record.trusted & (old | new) & !live != 0 {
+        } else if record.trusted & (old | new) & !heard != 0 {
             Some(Wait::TrustedIsDown)
-        } else if record.trusted & live_with(&|node| node.has_doubt) != 0 {
+        } else if trusted_fault == Some(Fault::Disk) {
+            Some(Wait::TrustedCannotPromise)
+        } else if trusted_fault.is_some() && contains(unfit.journal | unfit.passed(), index) {
+            Some(Wait::TrustedIsQuarantined)
+        } else if record.trusted & doubting != 0 {
             Some(Wait::TrustedLostPower)
         } else {
             (!is_majority(live, old) || !is_majority(live, new)).then_some(Wait::OtherMajorityIsDown)
@@ -58,8 +72,8 @@ impl Progress {
         let members = scene.members(state.is_replaced);
         // Without groups, a node that is no member has left the cluster or has yet to join it.
         let is_possible = |live: &Set| is_majority(*live, members) && (scene.has_groups || live & !members == 0);
-        for live in (0..1 << scene.nodes()).filter(is_possible) {
-            let single = (0..scene.nodes()).filter(|node| contains(live & members, *node));
+        for live in (0..1 << scene.nodes()).filter(|live| is_possible(live) && live & scene.unfit() == 0) {
+            let single = (0..scene.nodes()).filter(|node| contains(live & members | scene.unfit(), *node));
             for evaluators in single.map(|node| 1 << node).chain([0]) {
                 let outage = Outage { live, evaluators };
                 let wait = excuse(scene, &state, outage);
@@ -77,7 +91,10 @@ impl Progress {
         model.outage = Some(outage);
         let (scene, all) = (model.scene, model.scene.all_records());
         for node in (0..scene.nodes()).filter(|node| !contains(outage.live, *node)) {
-            state.nodes[node] = Node::default();
+            match contains(scene.unfit(), node) {
+                true => state.nodes[node].told = Default::default(),
+                false => state.nodes[node] = Node::default(),
+            }
         }
         let is_through = |state: &State| {
             let lagging = select(scene.nodes(), |node| state.nodes[node].passed() != all);

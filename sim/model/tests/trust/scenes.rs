@@ -6,7 +6,7 @@ use super::holding::Model;
 use super::progress::Progress;
 use super::progress::Wait::{self, *};
 use super::search::{Counterexample, Property, explore};
-use super::state::{LEAVER, Record, Replacement, Scene, State};
+use super::state::{Fault, LEAVER, Record, Replacement, Scene, State};
 
 const NOBODY: Record = Record { trusted: 0, group: 0 };
 const ALL: Record = Record { trusted: !0, group: 0 };
@@ -26,6 +26,7 @@ const PLAIN: Scene = Scene {
     has_groups: false,
     has_partner: false,
     replacement: None,
+    fault: None,
 };
 
 fn search(scene: Scene, bug: Option<Bug>, mut progress: Option<&mut Progress>) -> Result<usize, Counterexample> {
@@ -124,6 +125,45 @@ fn only_the_trusted_are_waited_for() {
         &[CopiedAfterConsent, TrustedUnasked, DoubtIgnored],
     );
     catches(scene, Property::Progress, &[UntrustedDoubts]);
+}
+
+#[test]
+fn an_unfit_member_that_is_not_trusted_stops_nobody() {
+    for fault in [Fault::Disk, Fault::Quarantine] {
+        for records in [&[NOBODY], &[ALL_BUT_ONE]] {
+            let scene = Scene {
+                records,
+                fault: Some(fault),
+                ..PLAIN
+            };
+            holds(scene, &[]);
+            catches(scene, Property::Progress, &[UnfitCountsAsEvaluator, UnfitAlwaysAsked]);
+        }
+    }
+}
+
+#[test]
+fn a_trusted_member_with_a_failed_disk_is_waited_for() {
+    let scene = Scene {
+        records: &[ALL],
+        fault: Some(Fault::Disk),
+        ..PLAIN
+    };
+    holds(scene, &[TrustedCannotPromise]);
+    catches(scene, Property::Safety, &[UnfitNeedsNoConsent]);
+}
+
+#[test]
+fn a_trusted_member_in_quarantine_consents_unless_it_may_have_answered() {
+    let scene = Scene {
+        records: &[ALL],
+        power_cuts: 1,
+        fault: Some(Fault::Quarantine),
+        ..PLAIN
+    };
+    holds(scene, &[TrustedIsQuarantined, TrustedLostPower]);
+    catches(scene, Property::Safety, &[UnfitNeedsNoConsent]);
+    catches(scene, Property::Progress, &[UnfitCountsAsEvaluator, UnfitNeverAsked]);
 }
 
 #[test]

@@ -6,6 +6,8 @@ pub(super) const EPOCHS: usize = 3;
 /// In a scene with a replacement, `JOINER` takes the seat of `LEAVER`.
 pub(super) const LEAVER: usize = 2;
 pub(super) const JOINER: usize = 3;
+/// The member that has the scene's [`Fault`].
+pub(super) const UNFIT: usize = LEAVER;
 
 /// A marked record. All records have the same build.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -22,6 +24,14 @@ pub(super) enum Replacement {
     /// The root group has decided the seating, and the runner group has yet to follow.
     Seated,
     Complete,
+}
+
+/// Why a member that is still heard neither evaluates nor supplies results.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fault {
+    /// Its disk is hung or full, so it cannot promise either.
+    Disk,
+    Quarantine,
 }
 
 #[derive(Clone, Copy)]
@@ -41,11 +51,18 @@ pub(super) struct Scene {
     /// Whether a group on other nodes waits for the outcomes.
     pub(super) has_partner: bool,
     pub(super) replacement: Option<Replacement>,
+    /// The outage is then this fault of `UNFIT`. Until it begins, that member takes any step,
+    /// whether or not the others believe that it can.
+    pub(super) fault: Option<Fault>,
 }
 
 impl Scene {
     pub(super) fn nodes(&self) -> usize {
         self.size + self.replacement.is_some() as usize
+    }
+
+    pub(super) fn unfit(&self) -> Set {
+        Set::from(self.fault.is_some()) << UNFIT
     }
 
     pub(super) fn members(&self, is_replaced: bool) -> Set {
@@ -100,7 +117,7 @@ impl Scene {
                     .for_each(|node| node.told[epoch] = Bounds::default());
             }
         }
-        let are_alike = self.replacement.is_none() && self.trusting(0) == self.trusting(LEAVER);
+        let are_alike = self.replacement.is_none() && self.fault.is_none() && self.trusting(0) == self.trusting(LEAVER);
         state.nodes[..if are_alike { self.size } else { LEAVER }].sort_unstable();
         state
     }

@@ -1,4 +1,5 @@
-//! Which build is active, while nodes stop, return and get another build.
+//! Which build is active, while nodes stop, become unfit, return and get another build (R-1, R-11,
+//!
 //!
 //! Every record trusts nobody and runs in the first group. A result is released once a majority of
 //! that group has it, and voiding is one step, as the model of held results justifies. There are no
@@ -20,6 +21,7 @@ enum Bug {
     SwitchNeverVoided,
     OneReportSuffices,
     GroupWithoutEvaluator,
+    UnfitCountsAsLive,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -75,9 +77,15 @@ struct Node {
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct State {
+    /// The nodes that are up and can evaluate.
     live: Set,
-    /// The stops, deploys and calls that may yet happen.
+    /// The nodes that are heard, but can neither evaluate nor supply results.
+    unfit: Set,
+    /// The nodes that are taken for fit although they are not, or for unfit although they are fit.
+    misjudged: Set,
+    /// The stops, errors about fitness, deploys and calls that may yet happen.
     stops: u8,
+    errors: u8,
     deploys: u8,
     calls: u8,
     /// The first tables, and all that a majority has declared since.
@@ -89,10 +97,6 @@ struct State {
 impl State {
     fn nodes_with(&self, test: impl Fn(&Node) -> bool) -> Set {
         select(self.nodes.len(), |node| test(&self.nodes[node]))
-    }
-
-    fn running(&self, build: Build) -> Set {
-        self.live & self.nodes_with(|node| node.build == build)
     }
 
     fn majority_declares(&self, tables: usize) -> bool {
@@ -122,6 +126,10 @@ struct Scene {
     /// Nodes that cannot hear each other.
     severed: Set,
     stops: u8,
+    /// Whether a stop leaves its node heard, and unfit for good.
+    stops_are_unfit: bool,
+    /// How often the members may become wrong about the fitness of one of them.
+    errors: u8,
     /// A deploy gives one node `CONVERTING`, or rolls it back.
     deploys: u8,
     calls: u8,
@@ -131,6 +139,16 @@ struct Scene {
 impl Scene {
     fn has(&self, bug: Bug) -> bool {
         self.bug == Some(bug)
+    }
+
+    /// The nodes of a build that are believed to be able to evaluate.
+    fn running(&self, state: &State, build: Build) -> Set {
+        let heard = state.live | state.unfit;
+        let counted = match self.has(Bug::UnfitCountsAsLive) {
+            true => heard,
+            false => heard & (state.live ^ state.misjudged),
+        };
+        counted & state.nodes_with(|node| node.build == build)
     }
 
     fn steps(&self, state: &State, with_faults: bool) -> Steps {
@@ -143,6 +161,8 @@ impl Scene {
             };
             if contains(state.live, me) {
                 self.evaluate(state, me, &mut step);
+            }
+            if contains(state.live | state.unfit, me) {
                 self.submit(state, me, &mut step);
             }
             if with_faults {
@@ -177,7 +197,7 @@ impl Scene {
             step("run", &|next| {
                 (next.log[at].holders, next.log[at].commits) = (record.holders | 1 << me, commits)
             });
-        } else if state.running(record.build) & runners == 0
+        } else if self.running(state, record.build) & runners == 0
             && !(record.follows.is_some() && self.has(Bug::SwitchNeverVoided))
         {
             step("void", &|next| {
@@ -223,7 +243,7 @@ impl Scene {
     fn is_vacant(&self, state: &State, me: usize) -> bool {
         let active = state.nodes[me].active;
         self.groups.iter().any(|group| {
-            let evaluators = state.running(active.build) & group;
+            let evaluators = self.running(state, active.build) & group;
             let reports = state.live
                 & select(state.nodes.len(), |node| {
                     let heard = if contains(self.severed, node) {
@@ -238,15 +258,27 @@ impl Scene {
     }
 
     fn can_serve(&self, state: &State, build: Build) -> bool {
-        self.groups.iter().all(|group| state.running(build) & group != 0)
+        self.groups.iter().all(|group| self.running(state, build) & group != 0)
     }
 
     fn disturb(&self, state: &State, me: usize, step: &mut impl FnMut(&'static str, &dyn Fn(&mut State))) {
         let others = state.live & !(1 << me);
-        if !contains(state.live, me) {
+        if !contains(state.live | state.unfit, me) {
             step("return", &|next| next.live |= 1 << me);
-        } else if state.stops > 0 && self.groups.iter().all(|group| is_majority(others, *group)) {
-            step("stop", &|next| (next.live, next.stops) = (others, state.stops - 1));
+        } else if state.stops > 0 && others != state.live && self.groups.iter().all(|group| is_majority(others, *group))
+        {
+            step("stop", &|next| {
+                (next.live, next.stops) = (others, state.stops - 1);
+                next.unfit |= Set::from(self.stops_are_unfit) << me;
+            });
+        }
+        if contains(state.misjudged, me) {
+            step("judge rightly", &|next| next.misjudged &= !(1 << me));
+        } else if state.errors > 0 {
+            step("misjudge", &|next| {
+                next.misjudged |= 1 << me;
+                next.errors -= 1;
+            });
         }
         if state.deploys > 0 {
             let build = if state.nodes[me].build == CONVERTING {
@@ -265,16 +297,24 @@ impl Scene {
     /// qualifies.
     fn has_recovered(&self, state: &State) -> bool {
         let active = state.nodes[state.live.trailing_zeros() as usize].active;
-        let qualifies = |node: &Node| self.can_serve(state, node.build) && may_declare(state, node.build, active);
+        // What the members believe does not count here.
+        let can_serve = |build| {
+            let evaluators = state.live & state.nodes_with(|node| node.build == build);
+            self.groups.iter().all(|group| evaluators & group != 0)
+        };
+        let qualifies = |node: &Node| can_serve(node.build) && may_declare(state, node.build, active);
         state.live & state.nodes_with(|node| node.passed < state.log.len()) == 0
-            && (self.can_serve(state, active.build) || state.nodes_with(qualifies) == 0)
+            && (can_serve(active.build) || state.nodes_with(qualifies) == 0)
     }
 
     fn search(&self) -> Result<usize, Counterexample> {
         let (passed, active) = (0, FIRST);
         let first = State {
             live: (1 << self.builds.len()) - 1,
+            unfit: 0,
+            misjudged: 0,
             stops: self.stops,
+            errors: self.errors,
             deploys: self.deploys,
             calls: self.calls,
             agreed_tables: 1 << A.tables,
@@ -284,7 +324,9 @@ impl Scene {
         let mut proven = BTreeSet::new();
         let check = |state: &State| {
             let calm = State {
+                misjudged: 0,
                 stops: 0,
+                errors: 0,
                 deploys: 0,
                 calls: 0,
                 ..state.clone()
@@ -328,6 +370,8 @@ const THREE_BUILDS: Scene = Scene {
     groups: &[0b111],
     severed: 0,
     stops: 1,
+    stops_are_unfit: false,
+    errors: 0,
     deploys: 0,
     calls: 0,
     bug: None,
@@ -356,6 +400,29 @@ fn a_switch_whose_only_evaluator_dies_is_copied_or_voided() {
     scene.catches(Property::Safety, Bug::HeldSwitchApplied);
     scene.catches(Property::Safety, Bug::MinorityChangesTables);
     scene.catches(Property::Progress, Bug::SwitchNeverVoided);
+}
+
+#[test]
+fn another_build_takes_over_from_an_unfit_member() {
+    let scene = Scene {
+        stops_are_unfit: true,
+        calls: 1,
+        ..THREE_BUILDS
+    };
+    scene.holds();
+    scene.catches(Property::Progress, Bug::UnfitCountsAsLive);
+}
+
+#[test]
+fn a_wrong_belief_about_fitness_changes_no_outcome() {
+    Scene {
+        builds: &[A, A, B],
+        stops_are_unfit: true,
+        errors: 1,
+        calls: 1,
+        ..THREE_BUILDS
+    }
+    .holds();
 }
 
 #[test]

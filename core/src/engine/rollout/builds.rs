@@ -27,6 +27,7 @@ use crate::record::stamp;
 use crate::thunk::Level;
 use crate::thunk::build::{self, Active, Build};
 use crate::time::{Hlc, Monotonic, Now};
+use crate::thunk::job::MAINTENANCE_PREFIX;
 use crate::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
 
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(20);
@@ -223,7 +224,9 @@ impl Builds {
         };
         // A node of 0.3.0 would take these for thunks of the program.
         if names_trust(cx) {
-            active.list_tables(cx.root.tables_of(cx.id()).into_iter().flatten());
+            // The node's own declaration may still be waiting for its stamp.
+            let all = cx.registry.ids();
+            active.list_tables(all.filter(|thunk| thunk.name.starts_with(MAINTENANCE_PREFIX)));
         }
         Some(Transaction {
             id: cx.own_id(seed.as_flattened(), now),

@@ -14,6 +14,7 @@ use super::deployed::Deployed;
 use super::inspection::{Depth, Inspection, check_versions, names};
 use super::provenance::Provenance;
 use super::state::PREFIX;
+use crate::groups::Layout;
 use crate::id::GroupId;
 use crate::store::StoreError;
 use crate::store::disk::Disk;
@@ -88,8 +89,9 @@ pub fn lost(error: StoreError) -> Result<Repair, StoreError> {
 /// Returns also the groups of these.
 ///
 /// A group that is computed again needs the contributions of the others, which have long forgotten
-/// them. So a replica that has to do without a peer's snapshot sets all groups aside. With
-/// `has_peers`, it keeps the sound ones, each of which may be the last good copy of its group.
+/// them. So a replica that has to do without a peer's snapshot sets all groups aside. If other
+/// nodes of a cluster with this first `layout` have all its groups too, it keeps the sound ones,
+/// each of which may be the last good copy of its group.
 ///
 /// # Errors
 ///
@@ -97,7 +99,7 @@ pub fn lost(error: StoreError) -> Result<Repair, StoreError> {
 pub fn repair_versions(
     inspection: &Inspection,
     disks: &BTreeMap<GroupId, Arc<dyn Disk>>,
-    has_peers: bool,
+    layout: Option<&Layout>,
     is_vouched: bool,
 ) -> Result<(Repair, Vec<GroupId>), StoreError> {
     let mut damaged = BTreeMap::new();
@@ -107,6 +109,12 @@ pub fn repair_versions(
             checked => drop(checked?),
         }
     }
+    let has_peers = layout.is_some_and(|first| {
+        disks.keys().all(|group| {
+            let log = inspection.recovered.of(*group);
+            log.members().unwrap_or(first.members(*group)).len() > 1
+        })
+    });
     let is_chosen = |group: &GroupId| !has_peers || damaged.contains_key(group);
     let mut groups = Vec::from_iter(disks.keys().copied().filter(is_chosen));
     let checked = damaged.into_values().next().map_or(Ok(()), Err);

@@ -109,7 +109,8 @@ fn repair(folder: &Path, is_vouched: bool) -> Result<Repaired, OpenError> {
     };
     let repair = match Inspected::of(folder, &disk) {
         Ok(Some(found)) => {
-            let (repair, _) = repair_versions(&found.log, &found.disks, has_peers(&found, &*disk)?, is_vouched)?;
+            let layout = load_layout(&*disk)?;
+            let (repair, _) = repair_versions(&found.log, &found.disks, layout.as_ref(), is_vouched)?;
             let has_versions = || matches!(repair, Repair::Sound) || found.check_versions(Depth::Blocks).is_ok();
             if is_vouched && (matches!(repair, Repair::Dropped(_)) || has_versions()) {
                 Provenance::vouch(&*disk)?;
@@ -120,17 +121,6 @@ fn repair(folder: &Path, is_vouched: bool) -> Result<Repaired, OpenError> {
         Err(error) => lost(error)?,
     };
     Ok(Repaired { node, repair })
-}
-
-/// Whether this is a node of a cluster in which other nodes have its groups too.
-fn has_peers(found: &Inspected, disk: &dyn Disk) -> Result<bool, StoreError> {
-    Ok(load_layout(disk)?.is_some_and(|first| {
-        let is_shared = |group: &GroupId| {
-            let log = found.log.recovered.of(*group);
-            log.members().unwrap_or(first.members(*group)).len() > 1
-        };
-        found.disks.keys().all(is_shared)
-    }))
 }
 
 /// Opens the folder of a replica that no process has open.

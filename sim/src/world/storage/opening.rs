@@ -236,10 +236,8 @@ impl Storage {
         };
         let groups = held.iter().chain([GroupId::ROOT]);
         let disks = groups.map(|group| (group, Section::of(disk, group))).collect();
-        let has_peers =
-            (self.layout.as_ref()).is_some_and(|layout| held.iter().all(|one| layout.members(one).len() > 1));
         // Simulated nodes keep no account of the programs that have run.
-        let (repair, dropped) = repair_versions(&inspection, &disks, has_peers, true)?;
+        let (repair, dropped) = repair_versions(&inspection, &disks, self.layout.as_deref(), true)?;
         assert_eq!(matches!(repair, Repair::Dropped(_)), !dropped.is_empty());
         Ok(dropped)
     }

@@ -43,6 +43,8 @@ pub(crate) struct Declarations {
     /// Thunks that all of these have, sorted by the hashes of their names. A transaction of one
     /// needs no look at each node.
     common: Vec<(u64, ThunkId)>,
+    /// Where the hashes with each first byte begin among those.
+    common_from: [u16; 256],
     /// The build of each node that has declared one, and how many switches it has applied.
     builds: BTreeMap<NodeId, (Build, u32)>,
     peers: BTreeMap<NodeId, Told>,
@@ -81,6 +83,7 @@ impl Declarations {
             blocked: None,
             known: BTreeMap::new(),
             common: Vec::new(),
+            common_from: [0; 256],
             builds: BTreeMap::new(),
             peers: BTreeMap::new(),
         }
@@ -174,6 +177,10 @@ impl Declarations {
                 .retain(|(_, thunk)| known.thunks.binary_search(thunk).is_ok());
         }
         self.common.sort_unstable();
+        for (first, from) in (0..).zip(&mut self.common_from) {
+            let below = self.common.partition_point(|(hash, _)| hash >> 56 < first);
+            *from = below.try_into().unwrap_or(u16::MAX);
+        }
         self.peers.values_mut().for_each(|told| told.knows_all = false);
         before
     }
@@ -279,9 +286,11 @@ impl Declarations {
     #[inline]
     pub(crate) fn is_common(&self, thunk: ThunkName<'_>) -> bool {
         let hash = hash_of_name(thunk.name);
-        let from = &self.common[self.common.partition_point(|(other, _)| *other < hash)..];
-        let mut alike = from.iter().take_while(|(other, _)| *other == hash);
-        alike.any(|(_, common)| thunk.is(common))
+        let from = self.common_from[(hash >> 56) as usize];
+        let mut candidates = self.common[from.into()..]
+            .iter()
+            .take_while(|(other, _)| *other <= hash);
+        candidates.any(|(other, common)| *other == hash && thunk.is(common))
     }
 
     /// The members that have declared their code without this thunk. `present` are the members that

@@ -99,8 +99,9 @@ impl Traces {
         let Some((_, slowest)) = self.slowest.back_mut() else {
             return;
         };
-        let place = slowest.partition_point(|other| other.evaluated_us >= trace.evaluated_us);
-        if place < SLOWEST_MAX {
+        let is_slower = |other: &Trace| other.evaluated_us >= trace.evaluated_us;
+        if !slowest.get(SLOWEST_MAX - 1).is_some_and(is_slower) {
+            let place = slowest.partition_point(is_slower);
             slowest.insert(place, trace.clone());
             slowest.truncate(SLOWEST_MAX);
         }

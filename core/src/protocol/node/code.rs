@@ -130,7 +130,7 @@ impl GroupState {
         // returns with the same release could evaluate nothing.
         let (code, thunk) = (&process.declarations, &transaction.thunk);
         let is_common = code.is_common(thunk.borrowed());
-        let may_lack = Wrapped::is(thunk) && !is_common;
+        let may_lack = !is_common && Wrapped::is(thunk);
         let lacking = may_lack.then(|| code.lacking(thunk, members.iter().copied()));
         let build = Build::of(transaction);
         let present = self.present(process, members, now);

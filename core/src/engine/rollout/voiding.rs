@@ -53,6 +53,9 @@ pub(crate) struct Voids {
 impl Voids {
     /// Passes new decrees to the journal, and judges a new proposal. This comes before any batch of
     /// the same step is handed out, and before the promise leaves, which waits for a sync.
+    ///
+    /// A message to the worker would be too late: while that is busy, helpers take batches straight
+    /// from the engine, and could run and answer a record that is void.
     pub(crate) fn on_host_input<C>(&mut self, cx: &mut Context, effects: &mut Vec<Effect<C>>) {
         let known = std::mem::replace(&mut self.known, cx.root.epoch_start());
         if known != self.known {

@@ -16,7 +16,9 @@ use paths::{Named, named_paths};
 
 /// The floors, lowest first; a module may name those of its own floor and below.
 const FLOORS: &[&[&str]] = &[
-    &["encoding", "id", "key", "time", "limits", "names", "query", "role"],
+    &[
+        "encoding", "id", "key", "time", "limits", "maps", "names", "query", "role",
+    ],
     &["quorum", "lattice", "codec"],
     &[
         "transaction",

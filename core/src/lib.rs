@@ -11,6 +11,7 @@ pub mod encoding;
 pub mod id;
 pub mod key;
 pub mod limits;
+mod maps;
 mod names;
 pub mod query;
 pub mod role;

@@ -18,6 +18,7 @@ use super::status::queues::Queues;
 use super::status::replica::{GroupLoad, GroupStatus, ReplicaStatus};
 use super::status::traces::Traces;
 use crate::id::GroupId;
+use crate::maps::IntoMap;
 use crate::protocol::host::Host;
 use crate::protocol::node::{Counters, Node, Standing};
 use crate::store::TableSizes;
@@ -69,19 +70,19 @@ impl<C> Inspection<'_, C> {
             evaluated: node.evaluated(),
             blocked: node.blocked_by().cloned(),
             thunks: registry.ids().cloned().collect(),
-            lacking: lacking.filter(|(_, nodes)| !nodes.is_empty()).collect(),
+            lacking: lacking.filter(|(_, nodes)| !nodes.is_empty()).into_map(),
             divergence: node.quarantine().cloned(),
             standing: standing_of(node, node, (is_full, long), now),
             now: node.time(now),
             resting: node.resting(now.monotonic),
-            refused: node.refused_peers().collect(),
+            refused: node.refused_peers().into_map(),
             one_way_us: node
                 .distances()
                 .map(|(peer, one_way)| (peer, one_way.as_micros() as u64))
-                .collect(),
+                .into_map(),
             clock_ahead_ms: node.clock_ahead_ms(now),
-            clocks_ahead_ms: node.clocks_ahead_ms().collect(),
-            coordinators_reached: node.coordinators_reached().collect(),
+            clocks_ahead_ms: node.clocks_ahead_ms().into_map(),
+            coordinators_reached: node.coordinators_reached().into_map(),
             certificate_ends_unix_s: None,
             counters: *node.counters(),
             records_bytes_kept: node.records_bytes_kept() as u64,
@@ -124,7 +125,7 @@ impl<C> Inspection<'_, C> {
             memory_budget_bytes: self.resources.budget().bytes() as u64,
             sync_wait_ms: self.vitals.sync_wait(self.log, now).as_millis() as u64,
             unheard: node.unheard(UNHEARD_AFTER, now.monotonic),
-            clocks_apart_ms: node.clocks_apart_ms(now).collect(),
+            clocks_apart_ms: node.clocks_apart_ms(now).into_map(),
             idle_lag_ms: node.idle_lag(now.monotonic).as_millis() as u64,
         }
     }

@@ -21,6 +21,7 @@ use super::hello::{Acquaintance, Hello, Reception, Run, Unwelcome};
 use super::{Bug, Planted, SyncMark};
 use crate::id::NodeId;
 use crate::limits::ACQUAINTANCES_MAX;
+use crate::maps::IntoMap;
 use crate::time::{Hlc, Monotonic};
 
 /// For how long after its last hello a run counts as running. An idle node sends one each second.
@@ -67,7 +68,7 @@ impl Peers {
             heard: None,
         };
         Self {
-            known: met.into_iter().map(|met| (met.node, peer(met))).collect(),
+            known: met.into_iter().map(|met| (met.node, peer(met))).into_map(),
             refused: BTreeMap::new(),
         }
     }

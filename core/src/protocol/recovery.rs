@@ -13,6 +13,7 @@ use super::hello::{Acquaintance, Unwelcome};
 use super::{Acceptor, Divergence, LogEntry, Reach, SyncMark};
 use crate::groups::{GroupSet, Layout, Mismatch};
 use crate::id::{Epoch, GroupId, NodeId};
+use crate::maps::IntoMap;
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::Record;
 
@@ -182,7 +183,11 @@ impl Recovered {
             _ => Cow::Owned(Self {
                 ceiling: self.ceiling,
                 reached: [(GroupId::ROOT, self.reached(group))].into(),
-                quarantined: BTreeMap::from_iter(self.quarantine(group).map(|found| (GroupId::ROOT, found))),
+                quarantined: self
+                    .quarantine(group)
+                    .map(|found| (GroupId::ROOT, found))
+                    .into_iter()
+                    .into_map(),
                 journalled: self.journalled(),
                 ..self.groups.get(&group).cloned().unwrap_or_default()
             }),
@@ -205,7 +210,7 @@ impl Recovered {
     /// [`Recovered::lowest_covered`] of each group that has entries.
     pub(crate) fn lowest_covered_by_group(&self) -> BTreeMap<GroupId, Hlc> {
         let groups = self.groups.iter().chain([(&GroupId::ROOT, self)]);
-        groups.map(|(group, found)| (*group, found.lowest_covered())).collect()
+        groups.map(|(group, found)| (*group, found.lowest_covered())).into_map()
     }
 
     /// The node never issued, promised or acknowledged anything above it.

@@ -11,6 +11,7 @@ use crate::encoding::{Decode, Encode};
 use crate::executor::{Journal, lacking};
 use crate::id::GroupId;
 use crate::key::Value;
+use crate::maps::IntoMap;
 use crate::protocol::Recovered;
 use crate::store::StoreError;
 use crate::store::disk::Disk;
@@ -34,7 +35,7 @@ impl Deployed {
     pub fn of(registry: &Registry, build: u64) -> Self {
         let is_own = |thunk: &&ThunkId| !thunk.name.starts_with(RESERVED_PREFIX) || wraps_program(thunk);
         let own = registry.ids().filter(is_own);
-        let thunks: BTreeMap<_, _> = own.map(|thunk| (thunk.clone(), registry.body_hash(thunk))).collect();
+        let thunks: BTreeMap<_, _> = own.map(|thunk| (thunk.clone(), registry.body_hash(thunk))).into_map();
         let build = if thunks.is_empty() {
             0
         } else {

@@ -16,6 +16,7 @@ use super::{Indexing, KeyType, Table, TableKey};
 use crate::codec::{self, Outline, Samples};
 use crate::key::{Key, Value};
 use crate::limits::THUNK_NAME_BYTES_MAX;
+use crate::maps::IntoMap;
 use crate::thunk::job::MAINTENANCE_PREFIX;
 use crate::thunk::schema::probe::{Probed, probed};
 use crate::thunk::{Evaluation, Registry, RegistryError, catch};
@@ -121,7 +122,7 @@ impl Definition {
                 outline: (outline.hash, table.types.version),
                 conversions: earlier().map(|older| older.version).collect(),
                 key_fields: fields(typed.key_fields),
-                index_keys: typed.declared.iter().map(keys).collect(),
+                index_keys: typed.declared.iter().map(keys).into_map(),
             },
             earlier_outlines: earlier().map(|older| older.row_type.outline()).collect(),
             is_opaque: outline.is_opaque,

@@ -14,6 +14,7 @@ use crate::engine::state::trial::Trial;
 use crate::executor::SnapshotError;
 use crate::groups::Values;
 use crate::id::{Epoch, GroupId, RequestId};
+use crate::maps::IntoMap;
 use crate::protocol::host::HostInput;
 use crate::protocol::{Query, Reply};
 use crate::time::{Hlc, Now};
@@ -175,5 +176,5 @@ fn groups_at(cx: &Context, at: Hlc, now: Now) -> BTreeMap<GroupId, (Epoch, Hlc)>
     nodes
         .filter(|(group, node)| cx.host.has_applied(*group, at) && node.check_answers(now.monotonic).is_ok())
         .map(|(group, node)| (group, (node.membership().epoch, node.evaluated())))
-        .collect()
+        .into_map()
 }

@@ -16,6 +16,7 @@ use crate::engine::context::Context;
 use crate::engine::messages::Effect;
 use crate::engine::peer::PeerMessage;
 use crate::id::NodeId;
+use crate::maps::IntoMap;
 use crate::names::tracing;
 use crate::protocol::host::HostInput;
 use crate::protocol::node::{Node, Standing};
@@ -26,8 +27,8 @@ use crate::record::marks::Marked;
 use crate::record::stamp;
 use crate::thunk::Level;
 use crate::thunk::build::{self, Active, Build};
-use crate::time::{Hlc, Monotonic, Now};
 use crate::thunk::job::MAINTENANCE_PREFIX;
+use crate::time::{Hlc, Monotonic, Now};
 use crate::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
 
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(20);
@@ -298,7 +299,7 @@ impl Rollout {
         Self {
             own: cx.registry.build(),
             active: cx.active.clone(),
-            members: members.map(|member| (member, cx.root.build_of(member))).collect(),
+            members: members.map(|member| (member, cx.root.build_of(member))).into_map(),
             evaluators: groups()
                 .map(|members| evaluators(members, true))
                 .min()

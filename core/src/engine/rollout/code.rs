@@ -9,6 +9,7 @@ use crate::engine::messages::Work;
 use crate::engine::status::code::CodeStatus;
 use crate::handoff::Batch;
 use crate::id::{GroupId, NodeId};
+use crate::maps::IntoMap;
 use crate::names::tracing;
 use crate::thunk::{Level, RESERVED_PREFIX, Registry};
 use crate::time::{Hlc, Monotonic};
@@ -34,7 +35,7 @@ impl CodeWatch {
     /// Notes that these thunks are registered, at a replica that has evaluated up to `evaluated`.
     pub(crate) fn load(&mut self, registry: &Registry, evaluated: Hlc, now: Monotonic) {
         let hash = |thunk: &ThunkId| Some((thunk.clone(), registry.body_hash(thunk)?));
-        self.hashes = registry.ids().filter_map(hash).collect();
+        self.hashes = registry.ids().filter_map(hash).into_map();
         for (thunk, next) in registry.ids().zip(registry.ids().skip(1)) {
             if thunk.name == next.name && !thunk.name.starts_with(RESERVED_PREFIX) {
                 self.superseded.entry(thunk.clone()).or_insert((evaluated, now));
@@ -110,7 +111,7 @@ impl CodeWatch {
             edited,
             removable: unused
                 .map(|(thunk, (_, moment))| (thunk.clone(), now.since(*moment).as_secs()))
-                .collect(),
+                .into_map(),
             suspects: is_deadlocked.then(|| cx.findings.suspects().iter().cloned().collect()),
         }
     }

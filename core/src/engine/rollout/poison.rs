@@ -12,6 +12,7 @@ use crate::engine::context::Context;
 use crate::engine::messages::Effect;
 use crate::engine::peer::DeployMessage;
 use crate::id::{GroupId, NodeId};
+use crate::maps::IntoMap;
 use crate::protocol::node::Node;
 use crate::record::Header;
 use crate::thunk::build::Build;
@@ -45,7 +46,7 @@ impl Poison {
         now: Now,
         effects: &mut Vec<Effect<C>>,
     ) -> Option<(GroupId, Timestamp)> {
-        following.stopped = own_stops(cx).collect();
+        following.stopped = own_stops(cx).into_map();
         let (&group, &(call, build)) = following.stopped.iter().min_by_key(|(_, (call, _))| *call)?;
         if cx.journal().has(call) || cx.journal().decreed(call, cx.transaction_at(call)?).is_some() {
             cx.pipeline.notes().pardon(call);

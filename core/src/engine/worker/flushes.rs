@@ -8,6 +8,7 @@ use super::{Change, Worker};
 use crate::engine::messages::Report;
 use crate::engine::policy::Policy;
 use crate::id::GroupId;
+use crate::maps::IntoMap;
 use crate::names::tracing;
 use crate::protocol::host::News;
 use crate::protocol::{Input, SyncMark};
@@ -138,7 +139,7 @@ impl<S: ReplicaState> Worker<S> {
                 .replicas
                 .iter()
                 .map(|(group, one)| (*group, one.flushed()))
-                .collect(),
+                .into_map(),
         }
     }
 

@@ -1,6 +1,5 @@
 //! The worker's part in healing: it serves rows to peers, and patches its own blocks with theirs.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use super::replica::Replica;
@@ -9,6 +8,7 @@ use crate::engine::messages::{HealingTask, RepairEvent, Report};
 use crate::engine::peer::RepairMessage;
 use crate::engine::state::damage::Condition;
 use crate::id::{GroupId, NodeId};
+use crate::maps::IntoMap;
 use crate::replica::ReplicaState;
 use crate::store::{StoreError, Versions};
 
@@ -49,7 +49,9 @@ impl<S: ReplicaState> Worker<S> {
     pub(super) fn report_conditions(&mut self) -> Option<Report> {
         self.mend().then_some(())?;
         let replicas = self.replicas.iter();
-        let all = BTreeMap::from_iter(replicas.filter_map(|(group, one)| Some((*group, one.condition()?))));
+        let all = replicas
+            .filter_map(|(group, one)| Some((*group, one.condition()?)))
+            .into_map();
         self.is_ailing = !all.is_empty();
         Some(Report::repair(RepairEvent::Conditions(all)))
     }

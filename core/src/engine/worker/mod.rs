@@ -31,6 +31,7 @@ use super::state::pipeline::{Next, Pipeline};
 use super::state::shared::Shared;
 use crate::groups::GroupSet;
 use crate::id::{GroupId, NodeId};
+use crate::maps::IntoMap;
 use crate::protocol::SyncMark;
 use crate::replica::{Notes, ReplicaState};
 use crate::store::{StoreError, Versions, hurry};
@@ -177,7 +178,7 @@ impl<S: ReplicaState> Worker<S> {
             .states()
             .map(|(group, state)| (group, state.executor().versions().table_sizes()));
         // A thread that panicked with this lock has changed nothing by halves.
-        *self.shared.table_sizes().lock().unwrap_or_else(PoisonError::into_inner) = sizes.collect();
+        *self.shared.table_sizes().lock().unwrap_or_else(PoisonError::into_inner) = sizes.into_map();
     }
 
     /// The batches that are handed out, and how far the worker has come with them.

@@ -11,6 +11,7 @@ use crate::executor::Computed;
 use crate::groups::Layout;
 use crate::handoff::Batch;
 use crate::id::GroupId;
+use crate::maps::IntoMap;
 use crate::protocol::host::News;
 use crate::replica::ReplicaState;
 use crate::store::StoreError;
@@ -64,7 +65,7 @@ impl<S: ReplicaState> Worker<S> {
         }
         self.shared.pipeline().set_layout(Arc::clone(layout));
         let add = |(group, state)| (group, self.add(group, state));
-        let states = states.into_iter().map(add).collect();
+        let states = states.into_iter().map(add).into_map();
         self.shared.set_groups(Arc::clone(layout), states);
         Ok(self)
     }

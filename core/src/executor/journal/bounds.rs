@@ -10,6 +10,7 @@ use std::io;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::id::{GroupId, NodeId};
+use crate::maps::IntoMap;
 use crate::store::StoreError;
 use crate::store::disk::Disk;
 use crate::time::{Hlc, Timestamp};
@@ -69,7 +70,7 @@ pub(super) fn load(disk: &dyn Disk) -> Result<BTreeMap<GroupId, StoredBound>, St
     let slots = (0..).map(GroupId::new).zip(bytes.chunks(SLOT_BYTES));
     let written = slots.filter(|(_, slot)| slot.iter().any(|byte| *byte != 0));
     let parsed = written.map(|(group, slot)| (group, bound_in(slot).map_or(StoredBound::Damaged, StoredBound::Upto)));
-    Ok(parsed.collect())
+    Ok(parsed.into_map())
 }
 
 /// Makes these bounds durable, and the name of the file if it `may_be_new`.

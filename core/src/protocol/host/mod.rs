@@ -39,6 +39,7 @@ use super::{ReadMode, Trace};
 use crate::groups::{GroupBug, GroupMap, GroupSet, Layout};
 use crate::id::TransactionId;
 use crate::id::{Epoch, GroupId, NodeId};
+use crate::maps::IntoMap;
 use crate::time::{Hlc, Monotonic, Now, Timestamp};
 use changes::Changes;
 use exchange::Exchange;
@@ -161,7 +162,7 @@ impl Host {
         }
         let groups = joined
             .map(|id| (id, Group::new(id, node(id, Start::AtOnce, peers(id)))))
-            .collect();
+            .into_map();
         let mut host = Self {
             is_divided: true,
             groups,

@@ -14,6 +14,7 @@ use super::tasks::Task;
 use crate::groups::{GroupBug, GroupSet, Mismatch, PairSum};
 use crate::id::{GroupId, NodeId};
 use crate::limits::DIGEST_INTERVAL;
+use crate::maps::IntoMap;
 use crate::names::tracing;
 use crate::quorum::majority;
 use crate::time::{Hlc, Monotonic};
@@ -73,7 +74,7 @@ pub(super) struct Pairs {
 impl Pairs {
     /// Goes on from what was logged, in order.
     pub(super) fn recover(logged: &[Mismatch]) -> Self {
-        let mismatches = logged.iter().map(|mismatch| (mismatch.groups, *mismatch)).collect();
+        let mismatches = logged.iter().map(|mismatch| (mismatch.groups, *mismatch)).into_map();
         Self {
             mismatches,
             ..Self::default()

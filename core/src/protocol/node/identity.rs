@@ -8,6 +8,7 @@ use super::super::hello::{Run, Unwelcome};
 use super::super::peers::Peers;
 use super::super::{LogEntry, Recovered, SyncMark};
 use crate::id::NodeId;
+use crate::maps::IntoMap;
 
 /// The identity of a process, and what it knows of the identities of the others.
 #[derive(Clone, Debug, Hash)]
@@ -55,7 +56,7 @@ impl Identity {
                 Start::AtOnce => Entry::Open,
             },
             peers: Peers::recover(recovered.acquaintances()),
-            refused_by: recovered.outdated().into_iter().collect(),
+            refused_by: recovered.outdated().into_iter().into_map(),
         }
     }
 

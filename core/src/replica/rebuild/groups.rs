@@ -15,6 +15,7 @@ use crate::executor::{Computed, Participant};
 use crate::groups::{Forget, Given, GroupSet, Layout, Note, Route};
 use crate::handoff::Batch;
 use crate::id::GroupId;
+use crate::maps::IntoMap;
 use crate::protocol::Recovered;
 use crate::quorum::majority;
 use crate::replica::{DiskState, ReplicaState};
@@ -183,7 +184,7 @@ pub(super) fn gather(
         .values()
         .map(|group| group.began)
         .fold(last.max(root.flushed()), Hlc::max);
-    gathered.states = groups.into_iter().map(|(id, group)| (id, group.state)).collect();
+    gathered.states = groups.into_iter().map(|(id, group)| (id, group.state)).into_map();
     gathered.states.insert(GroupId::ROOT, root);
     for state in gathered.states.values_mut() {
         raise(state, end, 0)?;

@@ -8,6 +8,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::{Disk, File};
+use crate::maps::IntoMap;
 
 #[derive(Debug)]
 pub(crate) struct Untouched {
@@ -32,7 +33,7 @@ fn lock<T>(lock: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Untouched {
     pub(crate) fn new(disk: Arc<dyn Disk>) -> io::Result<Self> {
-        let files = Mutex::new(disk.names()?.into_iter().map(|name| (name, None)).collect());
+        let files = Mutex::new(disk.names()?.into_iter().map(|name| (name, None)).into_map());
         Ok(Self { disk, files })
     }
 

@@ -17,6 +17,7 @@ use crate::encoding::{Decode, Encode};
 use crate::id::TransactionId;
 use crate::key::{Key, KeyRange, Value};
 use crate::limits::{ENTRY_BYTES, OUTCOME_WINDOW};
+use crate::maps::IntoMap;
 use crate::store::Versions;
 use crate::time::{Hlc, Timestamp};
 
@@ -167,7 +168,7 @@ impl DiskVersions {
                     Vec::new()
                 },
             }),
-            rows: named.map(|row| (row.clone(), None)).collect(),
+            rows: named.map(|row| (row.clone(), None)).into_map(),
             deletions: Vec::new(),
             whole_from: Some(Hlc::ZERO),
             file: Arc::clone(file),

@@ -18,6 +18,7 @@ use super::super::{Effect, Input, LogEntry, ReadMode, Reply};
 use super::{Invariant, Thoroughness, Watcher};
 use crate::groups::{Layout, Route};
 use crate::id::{Epoch, GroupId, NodeId, RequestId, TransactionId};
+use crate::maps::IntoMap;
 use crate::time::{Hlc, Timestamp};
 
 /// What the observer has seen of the groups that own keys.
@@ -71,7 +72,12 @@ impl Watcher {
         let watcher = |group| Self::new(&first_membership(layout, group), thoroughness);
         let groups = Groups {
             layout: Arc::clone(layout),
-            watchers: layout.map().all().iter().map(|group| (group, watcher(group))).collect(),
+            watchers: layout
+                .map()
+                .all()
+                .iter()
+                .map(|group| (group, watcher(group)))
+                .into_map(),
             hosts: BTreeMap::new(),
             records: BTreeMap::new(),
             submitted: BTreeMap::new(),

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use crate::executor::Answer;
 use crate::feed::keys::{Kind, hash_in, marker};
-use crate::feed::{Advance, Advanced, BatchId, Command, FeedName, FeedState, Progress, Tracker, decoded, states_in};
+use crate::feed::{
+    Advance, Advanced, BatchId, Command, FeedName, FeedState, GroupAdvance, Progress, Tracker, decoded, states_in,
+};
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::FEED_BATCH_ROWS_MAX;
 use crate::query::{PageEnd, Query, ReadMode, Scan};
@@ -30,8 +32,11 @@ const KEYS_BYTES_MAX: usize = 128 << 10;
 pub enum Step {
     /// Reads the first page of this, for [`Consumer::on_page`].
     Read(ReadMode, Query),
-    /// Submits this, for [`Consumer::on_advanced`].
+    /// Submits this, [by group](Advance::by_group) if the cluster can, for
+    /// [`Consumer::on_advanced`].
     Submit(Advance),
+    /// Submits these side by side, unless the cluster lacks their thunk, and looks again later.
+    CatchUp(Vec<GroupAdvance>),
     /// Waits, and looks again.
     Wait(Duration),
     /// There is a batch.
@@ -233,10 +238,15 @@ impl Consumer {
         }
         // A read may pass records that are not applied yet, since markers are in no footprint. A
         // current tracker in the same page proves that its group has all of the closed round.
-        if trackers.iter().filter(|one| one.state == state).count() < state.groups.into()
-            || end.is_some() && found.ranges.is_empty()
-        {
+        let lags = |group: &u8| !trackers.iter().any(|one| one.group == *group && one.state == state);
+        if lags(&1) || end.is_some() && found.ranges.is_empty() {
             return Step::Idle;
+        }
+        // A consumer may have stopped before it had passed the state on.
+        let lagging = (2..=state.groups).filter(lags);
+        let further = Vec::from_iter(lagging.map(|group| GroupAdvance::further(&self.name, group, state)));
+        if !further.is_empty() {
+            return Step::CatchUp(further);
         }
         let rows = range_of(&self.name.table);
         self.sink = SinkHistory::default();

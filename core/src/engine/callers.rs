@@ -47,6 +47,8 @@ pub(crate) enum Waiting<C> {
     Switch,
     /// The decree that voids records of another build.
     Void,
+    /// An operator's skip of such a record.
+    Skip(C),
     /// The run of a job, or another transaction of the same round.
     Job(Option<Box<Attempt>>),
     /// A relayed outcome waits until this replica has evaluated its record.

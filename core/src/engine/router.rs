@@ -41,7 +41,7 @@ use crate::id::{GroupId, RequestId};
 use crate::protocol::config::NodeConfig;
 use crate::protocol::host::{self, Host, HostEffects, HostInput, News, Restart};
 use crate::protocol::node::{Node, Standing};
-use crate::protocol::{self, Query, ReadMode, Reply};
+use crate::protocol::{self, Change, Query, ReadMode, Reply};
 use crate::replica::ReplicaState;
 use crate::thunk::build::Build;
 use crate::thunk::{Level, Registry};
@@ -353,7 +353,19 @@ impl<C: Caller> Engine<C> {
                 partition,
             } => return self.on_submission(step, Waiting::Submit(caller, ticket, at), transaction, partition),
             Call::Change(change) => {
-                let request = callers.wait(cx, Waiting::Change(caller));
+                let is_proposed = match change {
+                    Change::Skip(record) => self.deploys.propose_skip(cx, record, at),
+                    _ => Ok(false),
+                };
+                let waiting = match is_proposed {
+                    Ok(true) => Waiting::Skip(caller),
+                    Ok(false) => Waiting::Change(caller),
+                    Err(error) => {
+                        step.answer(caller, Answer::Reply(Reply::Refused(error.into())));
+                        return None;
+                    }
+                };
+                let request = callers.wait(cx, waiting);
                 return Some(protocol::Input::Change { request, change });
             }
             Call::Read { mode, query } => {
@@ -607,6 +619,10 @@ impl<C: Caller> Engine<C> {
             Some(Waiting::Job(attempt)) => self.jobs.on_reply(attempt, reply, now),
             Some(Waiting::Switch) => self.deploys.builds.on_switched(&reply, now),
             Some(Waiting::Void) => self.deploys.voids.on_reply(&mut self.cx, &reply, now),
+            Some(Waiting::Skip(caller)) => {
+                self.deploys.voids.on_reply(&mut self.cx, &reply, now);
+                step.answer(caller, Answer::Reply(reply));
+            }
             Some(Waiting::Raise(level)) => self.levels.on_raised(&self.cx, level, &reply, now),
             Some(Waiting::CatchUp) => step.emit(self.admission.relay.on_caught_up(request)),
             Some(Waiting::Abandoned) => {}

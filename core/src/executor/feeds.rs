@@ -132,7 +132,7 @@ impl Feeds {
     #[inline(never)]
     pub(super) fn apply(&mut self, versions: &mut impl Versions, written: Written<'_>) {
         let at = written.at;
-        for Change(tracker, dropped) in self.changes_by(written) {
+        for Change(tracker, dropped) in self.changes_by(versions, written) {
             if let Some(markers) = dropped.filter(|markers| !markers.is_empty()) {
                 versions.delete_range(&markers, at);
             }
@@ -164,20 +164,38 @@ impl Feeds {
         for feed in self.0.iter().filter(|_| written.is_maintenance) {
             written.changed(&feed.rows, versions).for_each(drop);
         }
-        let dropped = self.changes_by(written).into_iter().filter_map(|change| change.1);
+        let dropped = self
+            .changes_by(versions, written)
+            .into_iter()
+            .filter_map(|change| change.1);
         dropped.filter(|markers| !markers.is_empty()).collect()
     }
 
     /// At most one for each feed.
-    fn changes_by(&self, written: Written<'_>) -> Vec<Change> {
+    fn changes_by(&self, versions: &impl Versions, written: Written<'_>) -> Vec<Change> {
         let Some((_, order)) = written.of_system().find(|(key, _)| Kind::of(key) == Some(Kind::Order)) else {
             return self.0.iter().filter_map(|feed| feed.change_by(written)).collect();
         };
         let known = |next: &Tracker| self.0.iter().find(|known| known.tracker.name == next.name);
         Vec::from_iter(decoded(order).and_then(|order| {
-            let (dropped, next) = match order {
-                TrackerOrder::Begin(next) => (known(&next).map(|old| old.markers_before(None)), next),
-                TrackerOrder::Renew(next) => (Some(known(&next)?.markers_before(Some(&next))), next),
+            let (begins, next) = match order {
+                TrackerOrder::Begin(next) => (true, next),
+                TrackerOrder::Renew(next) => (false, next),
+                TrackerOrder::Follow(next) => {
+                    // That of a feed which has lapsed is only in the versions.
+                    let stored = versions.get(&next.name.key(Kind::Tracker, next.group), written.at);
+                    match stored.and_then(|stored| decoded::<Tracker>(&stored.value)) {
+                        Some(last) if last.state.renewed >= next.state.renewed => return None,
+                        last => (
+                            last.is_none_or(|last| last.state.generation != next.state.generation),
+                            next,
+                        ),
+                    }
+                }
+            };
+            let dropped = match begins {
+                true => known(&next).map(|old| old.markers_before(None)),
+                false => Some(known(&next)?.markers_before(Some(&next))),
             };
             Some(Change(next, dropped))
         }))
@@ -191,6 +209,55 @@ mod tests {
     use super::*;
     use crate::feed::{FeedName, FeedState, Progress};
     use crate::store::MemoryVersions;
+
+    #[test]
+    fn a_further_group_keeps_its_markers_whenever_and_however_often_a_state_is_passed_on() {
+        let (mut versions, mut now) = (MemoryVersions::default(), Hlc::ZERO);
+        let mut markers_after = |key: Key, value| {
+            now = now.next();
+            let (at, writes) = (Timestamp::last_at(now), &[(key, Some(value))].into());
+            let is_maintenance = false;
+            Feeds::stored_in(&versions, at).apply(
+                &mut versions,
+                Written {
+                    at,
+                    writes,
+                    is_maintenance,
+                },
+            );
+            versions
+                .scan(&Kind::Marker.range(), at, usize::MAX, Direction::Forward)
+                .len()
+        };
+        let name = FeedName {
+            table: "t".into(),
+            feed: "f".into(),
+        };
+        let order = |generation, round, renewed_ms| {
+            let state = FeedState {
+                generation,
+                groups: 2,
+                acknowledged: None,
+                progress: Progress::start_of(round),
+                renewed: Hlc::from_unix_millis(Hlc::ZERO.unix_millis() + renewed_ms),
+            };
+            encoded(&TrackerOrder::Follow(Tracker {
+                name: name.clone(),
+                group: 2,
+                state,
+                deletions: 0,
+                has_lapsed: false,
+            }))
+        };
+        let (key, row) = (|| name.key(Kind::Order, 2), || Key::from("t\0a"));
+        markers_after(key(), order(7, 0, 1));
+        assert_eq!(markers_after(row(), "first".into()), 1);
+        assert_eq!(markers_after(key(), order(7, 0, 1)), 1, "repeated");
+        assert_eq!(markers_after(key(), order(7, 1, 2)), 1, "its round is closed");
+        assert_eq!(markers_after(key(), order(7, 0, 1)), 1, "late");
+        assert_eq!(markers_after(row(), "second".into()), 2, "the next round is still open");
+        assert_eq!(markers_after(key(), order(8, 0, 3)), 0, "another generation");
+    }
 
     #[test]
     fn an_abandoned_feed_drops_its_markers_and_writes_no_more_even_after_a_restart_or_a_renewal() {

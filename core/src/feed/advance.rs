@@ -1,13 +1,19 @@
-//! The one transaction of a feed's consumer.
+//! The transaction of a feed's consumer, which changes the feed's state and orders the groups to
+//! follow.
+
+use std::collections::BTreeMap;
 
 use rand::Rng;
 use serde::{Deserialize, Serialize};
 
+use super::group_advance::GroupAdvance;
 use super::keys::{FeedName, Kind};
 use super::state::{BatchId, FeedState, Progress, Tracker, TrackerOrder, encoded, states_in};
 use crate::id::GroupId;
+use crate::key::Value;
 use crate::limits::{FEED_ABSENCE_MAX, FEEDS_OF_TABLE_MAX, GROUPS_MAX};
 use crate::thunk::{Evaluation, Thunk};
+use crate::time::Hlc;
 use crate::transaction::{Abort, Footprint, ThunkId};
 
 /// Begins a generation of a feed, or acknowledges a batch. Repeating it does no harm.
@@ -49,15 +55,32 @@ impl Advance {
         thunk.name == Self::NAME
     }
 
+    /// The same in a form that involves one group at a time; `None` if there is only one.
+    pub fn by_group(&self) -> Option<GroupAdvance> {
+        (self.groups > 1).then(|| GroupAdvance::first(self.clone()))
+    }
+
+    pub(super) fn order(&self) -> fn(Tracker) -> TrackerOrder {
+        match self.command {
+            Command::Begin { .. } => TrackerOrder::Begin,
+            Command::Acknowledge { .. } => TrackerOrder::Renew,
+        }
+    }
+
     fn groups_in(&self, evaluation: &Evaluation<'_>) -> u8 {
         let exists =
             |group: &u8| evaluation.owner(&self.name.key(Kind::Order, *group)) == Some(GroupId::new((*group).into()));
         (2..=GROUPS_MAX as u8).take_while(exists).last().unwrap_or(1)
     }
 
-    /// The state that follows `stored`.
-    fn after(&self, stored: Option<FeedState>, evaluation: &mut Evaluation<'_>) -> Result<FeedState, Advanced> {
-        let (groups, renewed) = (self.groups_in(evaluation), evaluation.now().hlc);
+    /// The state that follows `stored`, if this is evaluated at the time `renewed`.
+    pub(super) fn after(
+        &self,
+        stored: Option<FeedState>,
+        renewed: Hlc,
+        evaluation: &mut Evaluation<'_>,
+    ) -> Result<FeedState, Advanced> {
+        let groups = self.groups_in(evaluation);
         match (self.command, stored) {
             _ if groups != self.groups => Err(Advanced::Groups(groups)),
             (Command::Begin { replaces }, Some(state)) if replaces != Some(state.generation) => Err(Advanced::Outdated),
@@ -95,37 +118,68 @@ impl Thunk for Advance {
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Advanced, Abort> {
-        let name @ FeedName { table, feed } = &self.name;
-        if !name.is_valid() {
-            return Err(Abort::Malformed("a feed or its table has an invalid name".to_owned()));
-        }
-        let mut states = states_in(evaluation.get(&name.states_key())?.as_ref());
-        let state = match self.after(states.get(feed).copied(), evaluation) {
+        let states = States::read(&self.name, 1, evaluation)?;
+        let state = match self.after(states.own(), evaluation.now().hlc, evaluation) {
             Ok(state) => state,
             Err(found) => return Ok(found),
         };
-        states.retain(|_, other| state.renewed <= other.renewed.plus(FEED_ABSENCE_MAX));
-        states.insert(feed.clone(), state);
-        if states.len() > FEEDS_OF_TABLE_MAX {
+        let stored = states.with(state)?;
+        for group in 1..=self.groups {
+            give_order(&self.name, group, state, self.order(), evaluation)?;
+        }
+        evaluation.put(&self.name.states_key(), stored)?;
+        Ok(Advanced::Done)
+    }
+}
+
+/// The states of all feeds of one feed's table, as a group has them.
+pub(super) struct States<'a> {
+    name: &'a FeedName,
+    all: BTreeMap<String, FeedState>,
+}
+
+impl<'a> States<'a> {
+    pub(super) fn read(name: &'a FeedName, group: u8, evaluation: &mut Evaluation<'_>) -> Result<Self, Abort> {
+        if !name.is_valid() {
+            return Err(Abort::Malformed("a feed or its table has an invalid name".to_owned()));
+        }
+        let all = states_in(evaluation.get(&name.states_key_in(group))?.as_ref());
+        Ok(Self { name, all })
+    }
+
+    pub(super) fn own(&self) -> Option<FeedState> {
+        self.all.get(&self.name.feed).copied()
+    }
+
+    /// What to store once the feed has this state. Feeds that have been abandoned are left out.
+    pub(super) fn with(mut self, state: FeedState) -> Result<Value, Abort> {
+        let FeedName { table, feed } = self.name;
+        self.all
+            .retain(|_, other| state.renewed <= other.renewed.plus(FEED_ABSENCE_MAX));
+        self.all.insert(feed.clone(), state);
+        if self.all.len() > FEEDS_OF_TABLE_MAX {
             return Err(Abort::Refused(format!(
                 "table {table} already has {FEEDS_OF_TABLE_MAX} feeds; reuse the name of one that is no longer consumed"
             )));
         }
-        for group in 1..=self.groups {
-            let tracker = Tracker {
-                name: name.clone(),
-                group,
-                state,
-                deletions: 0,
-                has_lapsed: false,
-            };
-            let order = match self.command {
-                Command::Begin { .. } => TrackerOrder::Begin(tracker),
-                Command::Acknowledge { .. } => TrackerOrder::Renew(tracker),
-            };
-            evaluation.put(&name.key(Kind::Order, group), encoded(&order))?;
-        }
-        evaluation.put(&name.states_key(), encoded(&states))?;
-        Ok(Advanced::Done)
+        Ok(encoded(&self.all))
     }
+}
+
+/// Has a group's executor track the feed in this state.
+pub(super) fn give_order(
+    name: &FeedName,
+    group: u8,
+    state: FeedState,
+    order: fn(Tracker) -> TrackerOrder,
+    evaluation: &mut Evaluation<'_>,
+) -> Result<(), Abort> {
+    let tracker = Tracker {
+        name: name.clone(),
+        group,
+        state,
+        deletions: 0,
+        has_lapsed: false,
+    };
+    evaluation.put(&name.key(Kind::Order, group), encoded(&order(tracker)))
 }

@@ -13,7 +13,7 @@ use crate::record::marks::PREFIX;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Kind {
-    /// The states of a table's feeds, in the first group.
+    /// The states of a table's feeds, in the first group. Another group may have older copies.
     States = b'S',
     /// The last order to a group's executor.
     Order = b'O',
@@ -53,7 +53,11 @@ impl FeedName {
 
     /// The key of the states of all feeds of its table.
     pub fn states_key(&self) -> Key {
-        Key::joined([&PREFIX, &[Kind::States as u8, 1], self.table.as_bytes(), &[0]])
+        self.states_key_in(1)
+    }
+
+    pub(crate) fn states_key_in(&self, group: u8) -> Key {
+        Key::joined([&PREFIX, &[Kind::States as u8, group], self.table.as_bytes(), &[0]])
     }
 
     /// A database without groups uses the keys of group 1.

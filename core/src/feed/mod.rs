@@ -10,10 +10,12 @@
 //! reads them. Tests: `tests/table/feeds.rs`, and the consumer of the simulator.
 
 mod advance;
+mod group_advance;
 pub(crate) mod keys;
 mod state;
 
 pub(crate) use advance::Command;
 pub use advance::{Advance, Advanced};
+pub use group_advance::{GroupAdvance, GroupAdvanced};
 pub use keys::FeedName;
 pub(crate) use state::{BatchId, FeedState, Progress, Tracker, TrackerOrder, decoded, encoded, states_in};

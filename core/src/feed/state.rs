@@ -52,7 +52,7 @@ pub(crate) struct BatchId {
 }
 
 /// How far the consumer of a feed has come.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
 pub(crate) struct FeedState {
     pub(crate) generation: u64,
     pub(crate) groups: u8,
@@ -96,6 +96,9 @@ pub(crate) enum TrackerOrder {
     Begin(Tracker),
     /// It does not revive one that has lapsed.
     Renew(Tracker),
+    /// Whichever of these leads to this state, unless the group has a later one. Only the executor can
+    /// tell, because no thunk sees its tracker.
+    Follow(Tracker),
 }
 
 pub(crate) fn encoded(value: &impl Encode) -> Value {

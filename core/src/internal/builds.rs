@@ -76,6 +76,17 @@ pub fn trusts(transaction: &Transaction, node: NodeId) -> bool {
     Header::of(transaction).trust().includes(node)
 }
 
+/// Whether a node may have run a record although its journal has no result of it, as after a power
+/// cut.
+pub fn is_in_doubt<S: ReplicaState>(worker: &crate::engine::Worker<S>, record: Timestamp) -> bool {
+    worker.pipeline().notes().doubtful_upto() >= record.hlc
+}
+
+/// The records that a node has handed to its worker, and does not know to be applied.
+pub fn handed_out(node: &Node) -> impl Iterator<Item = (Timestamp, &Transaction)> {
+    node.handed_out()
+}
+
 /// Whether this node of the root group knows a decree that skips the record.
 pub fn is_skipped(root: &Node, record: Timestamp) -> bool {
     root.skips(Hlc::ZERO).any(|(skipped, _)| skipped == record)

@@ -5,11 +5,12 @@ use serde::de::DeserializeOwned;
 pub use crate::client::consumer::{Consumer, RawBatch, Step};
 use crate::feed::keys;
 pub use crate::feed::keys::table_of_key;
-pub use crate::feed::{Advance, Advanced, FeedName};
+pub use crate::feed::{Advance, Advanced, FeedName, GroupAdvance, GroupAdvanced};
 use crate::key::{Key, KeyRange, Value};
+use crate::protocol::Refusal;
 use crate::role::Scope;
 use crate::table::{Feed, FeedMark, RowError, Table, range_of};
-use crate::thunk::Registry;
+use crate::thunk::{Registry, Thunk};
 
 /// A handle that drives consumers. Only `Plimsoll` implements this.
 pub trait Consuming<E> {
@@ -35,6 +36,13 @@ pub fn key_type_of(registry: &Registry, name: &FeedName) -> Vec<u8> {
 /// Whether the value of its [`FeedName::states_key`] has this feed.
 pub fn is_among(name: &FeedName, states: &Value) -> bool {
     crate::feed::states_in(Some(states)).contains_key(&name.feed)
+}
+
+/// Whether a refusal says that the cluster is below the level of a [`GroupAdvance`], or that the
+/// node runs an earlier release.
+pub fn lacks_group_advance(refusal: &Refusal) -> bool {
+    matches!(refusal, Refusal::Lacking { .. } | Refusal::NotAdmitted { .. })
+        && refusal.to_string().contains(GroupAdvance::NAME)
 }
 
 /// A table that decodes the rows of a feed.

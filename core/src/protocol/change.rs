@@ -192,4 +192,16 @@ pub enum ChangeError {
     /// The zones or the groups of the cluster do not allow the change.
     #[error(transparent)]
     Groups(#[from] SeatingError),
+    /// The record waits for its build, and a member that may have answered it is not heard.
+    #[error(
+        "the transaction at {record} was not skipped: {member} may have answered it, and is not reachable; start \
+         {member} with any build, or if it is permanently lost, remove it and retry, which revokes any answer that \
+         it has given"
+    )]
+    MayHaveAnswered {
+        /// The record.
+        record: Timestamp,
+        /// The member.
+        member: NodeId,
+    },
 }

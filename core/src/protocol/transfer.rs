@@ -27,6 +27,8 @@ const SLOW_BYTES_PER_US: u64 = 2;
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Transfer {
     pending: Option<Pending>,
+    /// Whether the stored rows are damaged, so that even a snapshot at the replica's own bound helps.
+    replaces_damage: bool,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -108,6 +110,20 @@ impl Transfer {
         });
     }
 
+    /// Notes that the transfer which is under way, or about to begin, is to replace damaged rows.
+    pub(crate) fn note_damage(&mut self) {
+        self.replaces_damage = true;
+    }
+
+    /// The bound above which a snapshot helps a replica that has evaluated so far. Its peers may
+    /// have no later one, because they wait for a result that only this replica can compute.
+    pub(crate) fn useful_above(&self, evaluated: Hlc) -> Hlc {
+        match self.replaces_damage {
+            true => evaluated.prev(),
+            false => evaluated,
+        }
+    }
+
     /// Whether a transfer is under way.
     pub(crate) fn is_pending(&self) -> bool {
         self.pending.is_some()
@@ -172,6 +188,7 @@ impl Transfer {
         now: Monotonic,
         profile: &Profile,
     ) -> Option<Step> {
+        let above = self.useful_above(evaluated);
         let pending = self.pending.as_mut()?;
         let is_of_use = evaluated < pending.through;
         match pending.stage {
@@ -180,10 +197,10 @@ impl Transfer {
             _ if pending.adding > 0 => return None,
             Stage::Noting(..) | Stage::Restoring(_) => return None,
             _ if !is_of_use => {
-                self.pending = None;
+                *self = Self::default();
                 return Some(Step::Discard);
             }
-            Stage::Complete(bound) | Stage::Noted(bound) if bound <= evaluated => {
+            Stage::Complete(bound) | Stage::Noted(bound) if bound <= above => {
                 pending.begin_anew(others);
                 return Some(Step::Discard);
             }
@@ -251,7 +268,7 @@ impl Transfer {
     /// Notes that the driver has installed the checkpoint at `bound`. It panics if the driver was
     /// not told to.
     pub(crate) fn on_restored(&mut self, bound: Hlc) {
-        let stage = self.pending.take().map(|pending| pending.stage);
+        let stage = std::mem::take(self).pending.map(|pending| pending.stage);
         assert!(
             stage == Some(Stage::Restoring(bound)),
             "a checkpoint at {bound} was installed, and what was wanted was {stage:?}"

@@ -80,6 +80,9 @@ impl Level {
     /// With groups, resolves that read the mark of a restore.
     pub(crate) const RESOLVES_AFTER_RESTORE: Self = Self(6);
 
+    /// Transactions of a feed's consumer that involve one group each.
+    pub(crate) const FEEDS_BY_GROUP: Self = Self(6);
+
     /// The name of the thunk that raises a cluster's level.
     #[doc(hidden)]
     pub const THUNK: &'static str = "plimsoll.level";

@@ -33,7 +33,7 @@ use super::twice;
 use super::unwind::catch;
 use super::{Evaluation, Level, Order, Reserve, Resolve, RunFailed, Thunk, View, Wrapped, register_builtins};
 use crate::codec::{self, DecodeError, Dialect};
-use crate::feed::Advance;
+use crate::feed::{Advance, GroupAdvance};
 use crate::key::{Key, Value};
 use crate::limits::{THUNK_NAME_BYTES_MAX, THUNKS_MAX};
 use crate::record::{Header, Kind, Rules, Submitted};
@@ -287,6 +287,7 @@ impl Registry {
         level < Level::SCHEMAS && super::needs_stamp(thunk)
             || level < Level::DELETE_LATER && thunk.name == DeleteLater::NAME
             || level < Level::FEEDS && Advance::is(thunk)
+            || level < Level::FEEDS_BY_GROUP && Advance::is(thunk) && thunk.version == GroupAdvance::VERSION
     }
 
     pub(crate) fn without_levels_above(mut self, level: Level) -> Self {

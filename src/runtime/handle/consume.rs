@@ -3,8 +3,10 @@
 use std::fmt;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use plimsoll_core::internal::feeds::{
-    Advanced, Consumer, Consuming, FeedName, RawBatch, Step, outline_of, read_row, table_of,
+    Advance, Advanced, Consumer, Consuming, FeedName, GroupAdvance, GroupAdvanced, RawBatch, Step, lacks_group_advance,
+    outline_of, read_row, table_of,
 };
 use serde::de::DeserializeOwned;
 use tokio::time::sleep;
@@ -163,7 +165,7 @@ impl Consuming<FeedError> for Plimsoll {
     }
 
     async fn acknowledge_feed(&self, consumer: &mut Consumer, mark: FeedMark) -> Result<(), FeedError> {
-        match self.submit(&consumer.on_applied(mark)).await?.output {
+        match advance(self, consumer.on_applied(mark)).await? {
             Advanced::Superseded => Err(FeedError::Superseded(consumer.name().feed.clone())),
             // Unless it is done, the next batch starts over.
             Advanced::Done | Advanced::Outdated | Advanced::Groups(_) => Ok(()),
@@ -188,7 +190,11 @@ fn poll<'a>(database: &'a Plimsoll, consumer: &'a mut Consumer) -> Compiled<'a, 
                         Hlc::from_unix_millis(database.next_id().unix_millis()),
                     ),
                 },
-                Step::Submit(advance) => consumer.on_advanced(database.submit(&advance).await?.output),
+                Step::Submit(next) => consumer.on_advanced(advance(database, next).await?),
+                Step::CatchUp(further) => {
+                    pass_on(database, &further).await?;
+                    return Ok(None);
+                }
                 Step::Wait(pause) => {
                     sleep(pause).await;
                     consumer.look()
@@ -199,4 +205,29 @@ fn poll<'a>(database: &'a Plimsoll, consumer: &'a mut Consumer) -> Compiled<'a, 
             };
         }
     })
+}
+
+/// Submits a consumer's transaction, in each group by itself if the cluster can do that.
+async fn advance(database: &Plimsoll, advance: Advance) -> Result<Advanced, SubmitError> {
+    if let Some(first) = advance.by_group()
+        && let Some(GroupAdvanced { advanced, further }) = submit_in_group(database, &first).await?
+    {
+        pass_on(database, &further).await?;
+        return Ok(advanced);
+    }
+    Ok(database.submit(&advance).await?.output)
+}
+
+async fn pass_on(database: &Plimsoll, further: &[GroupAdvance]) -> Result<(), SubmitError> {
+    let submitted = join_all(further.iter().map(|one| submit_in_group(database, one))).await;
+    submitted.into_iter().try_for_each(|result| result.map(drop))
+}
+
+/// Returns `None` if the cluster is below the level of such transactions.
+async fn submit_in_group(database: &Plimsoll, one: &GroupAdvance) -> Result<Option<GroupAdvanced>, SubmitError> {
+    match database.submit(one).await {
+        Ok(committed) => Ok(Some(committed.output)),
+        Err(SubmitError::Refused(refusal)) if lacks_group_advance(&refusal) => Ok(None),
+        Err(error) => Err(error),
+    }
 }

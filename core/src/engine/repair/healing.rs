@@ -169,6 +169,7 @@ impl Healing {
             let damage = condition.damage.as_ref();
             return Some(damage.map_or("a stored row cannot be decoded".to_owned(), StoreError::to_string));
         }
+        cx.host.note_damage(&mut cx.root, group);
         cx.skip_by_snapshot(group, at);
         let evaluated = cx.node_of(group).evaluated();
         for peer in peers {

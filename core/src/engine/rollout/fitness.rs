@@ -12,6 +12,7 @@ use crate::engine::log::durability::Durability;
 use crate::engine::messages::Effect;
 use crate::engine::peer::DeployMessage;
 use crate::engine::repair::healing::Healing;
+use crate::quorum::majority;
 use crate::time::{Monotonic, Now};
 
 const TELL_EVERY: Duration = Duration::from_millis(100);
@@ -32,7 +33,10 @@ impl<C> Own<'_, C> {
         let may_be_wrong = cx
             .nodes()
             .any(|(_, node)| node.quarantine().is_some() || is_follower && node.is_in_dispute(now.monotonic));
-        !may_be_wrong
+        // Where links fail in one direction, it is heard although no record reaches it.
+        let hears_majority = cx.live_members(now.monotonic).len() >= majority(cx.root.all_members().len());
+        hears_majority
+            && !may_be_wrong
             && !self.admission.vitals.has_hung_disk(self.log, now)
             && !self.admission.resources.is_full()
             && !self.healing.has_lost_store()

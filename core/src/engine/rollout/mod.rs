@@ -20,9 +20,9 @@ use super::context::Context;
 use super::messages::Effect;
 use super::peer::DeployMessage;
 use crate::id::NodeId;
-use crate::protocol::Change;
 use crate::protocol::node::Standing;
-use crate::time::{Hlc, Monotonic, Now};
+use crate::protocol::{Change, ChangeError};
+use crate::time::{Hlc, Monotonic, Now, Timestamp};
 use crate::transaction::Transaction;
 use builds::{Builds, LOOK_EVERY};
 use fitness::{Fitness, Own};
@@ -130,6 +130,16 @@ impl<C> Deploys<C> {
         self.builds.announce(cx, now, effects);
         self.builds.show(cx, now.monotonic);
         Some(Proposals { switch, voiding })
+    }
+
+    /// See [`Voids::propose_for_operator`].
+    pub(crate) fn propose_skip(
+        &mut self,
+        cx: &mut Context,
+        record: Timestamp,
+        now: Monotonic,
+    ) -> Result<bool, ChangeError> {
+        self.voids.propose_for_operator(cx, &self.following, record, now)
     }
 
     /// What a deploy makes of the node's standing, if it changes it.

@@ -13,7 +13,7 @@ use crate::handoff::{Class, Voiding};
 use crate::id::{GroupId, NodeId};
 use crate::names::tracing;
 use crate::protocol::node::{Standing, Stop};
-use crate::protocol::{Change, Reply};
+use crate::protocol::{Change, ChangeError, Reply};
 use crate::record::Trust;
 use crate::thunk::build::Build;
 use crate::time::{Hlc, Monotonic, Now, Timestamp};
@@ -170,6 +170,34 @@ impl Voids {
         Some(self.propose(cx, call, &asked, now))
     }
 
+    /// Proposes an operator's skip of a record that waits for a build which nobody runs. Returns
+    /// `false` for any other record, which the protocol judges by itself.
+    ///
+    /// Unlike a voiding, this does without the consent of nodes that have been removed,
+    /// because the operator has given up their answers.
+    pub(super) fn propose_for_operator(
+        &mut self,
+        cx: &mut Context,
+        following: &Following,
+        record: Timestamp,
+        now: Monotonic,
+    ) -> Result<bool, ChangeError> {
+        let is_blocked =
+            |(group, wanted): (&GroupId, &Wanted)| wanted.at == record && is_missing(cx, *group, wanted, now);
+        if !following.wanted.iter().any(is_blocked) || !cx.root.is_member() {
+            return Ok(false);
+        }
+        if self.is_proposing {
+            return Err(ChangeError::Busy(Change::Skip(record)));
+        }
+        let asked = cx.live_members(now);
+        if let Some(member) = cx.root.all_members().into_iter().find(|member| !asked.contains(member)) {
+            return Err(ChangeError::MayHaveAnswered { record, member });
+        }
+        self.propose(cx, record, &asked, now);
+        Ok(true)
+    }
+
     fn propose(&mut self, cx: &mut Context, skip: Timestamp, asked: &[NodeId], now: Monotonic) -> Change {
         assert!(!self.is_proposing, "one proposal is under way at a time");
         assert!(asked.contains(&cx.id()), "a proposer needs its own consent");
@@ -292,8 +320,8 @@ impl Voids {
 /// The record that waits for a build which no member of its group runs.
 pub(super) fn blocked_by_build(cx: &Context, following: &Following, now: Monotonic) -> Option<Standing> {
     following.wanted.iter().find_map(|(group, wanted)| {
-        let is_missing = now.since(wanted.since) >= MISSING_AFTER && !has_evaluator(cx, *group, wanted.build, now);
-        let transaction = cx.node_of(*group).transaction_at(wanted.at).filter(|_| is_missing)?;
+        let transaction = cx.node_of(*group).transaction_at(wanted.at);
+        let transaction = transaction.filter(|_| is_missing(cx, *group, wanted, now))?;
         Some(Standing::Blocked(Stop {
             at: wanted.at,
             id: transaction.id,
@@ -301,6 +329,11 @@ pub(super) fn blocked_by_build(cx: &Context, following: &Following, now: Monoton
             is_registered: false,
         }))
     })
+}
+
+/// Whether a result is overdue, and no member of its group will compute it.
+fn is_missing(cx: &Context, group: GroupId, wanted: &Wanted, now: Monotonic) -> bool {
+    now.since(wanted.since) >= MISSING_AFTER && !has_evaluator(cx, group, wanted.build, now)
 }
 
 /// The sets of members that a proposal may ask, in the order of preference. One that cannot

@@ -408,6 +408,14 @@ impl Host {
         }
     }
 
+    /// See [`Node::note_damage`].
+    pub(crate) fn note_damage(&mut self, root: &mut Node, group: GroupId) {
+        match group {
+            GroupId::ROOT => root.note_damage(),
+            _ => self.group_mut(group).node.note_damage(),
+        }
+    }
+
     /// Removes and returns the traces of the transactions that this front has answered.
     pub(crate) fn take_traces(&mut self) -> impl Iterator<Item = (TransactionId, Trace)> {
         self.groups.values_mut().flat_map(|group| group.node.take_traces())

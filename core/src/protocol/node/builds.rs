@@ -175,6 +175,11 @@ impl Node {
         self.state.on_forgotten(at);
     }
 
+    /// Lets a snapshot at this replica's own bound replace its damaged rows.
+    pub(crate) fn note_damage(&mut self) {
+        self.state.replica.transfer.note_damage();
+    }
+
     /// Counts the starts of this node.
     pub(crate) fn run(&self) -> u64 {
         self.state.run_number(&self.process)

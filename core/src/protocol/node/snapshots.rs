@@ -116,14 +116,15 @@ impl GroupState {
         }
         let others = self.other_members();
         // A replica that has diverged may have wrong results of everything that it was handed.
-        let above = match self.replica.quarantine {
+        let evaluated = match self.replica.quarantine {
             Some(_) => self.replica.evaluation.bound_out(),
             None => self.evaluated(),
         };
+        let above = self.replica.transfer.useful_above(evaluated);
         while let Some(step) = self
             .replica
             .transfer
-            .on_time(above, &others, now.monotonic, &self.config.profile)
+            .on_time(evaluated, &others, now.monotonic, &self.config.profile)
         {
             match step {
                 Step::Ask { from, bound, cursor } => {

@@ -30,7 +30,7 @@ pub use write::{Entry, Expected, Intent, Write, Written};
 
 use super::level::Raise;
 use super::{Guarded, Refuse, Registry, RegistryError, Reserve, Resolve, RunFailed};
-use crate::feed::Advance;
+use crate::feed::{Advance, GroupAdvance};
 use crate::record::Declaration;
 use crate::table::deletion::DeleteLater;
 use administer::Administer;
@@ -58,6 +58,9 @@ pub fn register_builtins(registry: &mut Registry) -> Result<(), RegistryError> {
     registry.add::<DeleteLater>()?;
     registry.add::<DeleteRange>()?.add::<Restoring>()?.add::<RunFailed>()?;
     registry.add::<DeleteRanges>()?.add::<Collect>()?.add::<Administer>()?;
-    registry.add::<restore::Erase>()?.add::<Advance>()?;
+    registry
+        .add::<restore::Erase>()?
+        .add::<Advance>()?
+        .add::<GroupAdvance>()?;
     Ok(())
 }

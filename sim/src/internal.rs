@@ -22,6 +22,7 @@ use crate::shrink::Shrunk;
 use crate::sweep::Summary;
 use crate::watch::Session;
 pub use crate::world::rot::Spread;
+pub use crate::world::sickness::make_room_for_sickness;
 use crate::world::{Progress, World};
 
 /// The released entry points, with options. Each has the errors of the function that it names.

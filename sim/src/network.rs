@@ -70,6 +70,8 @@ struct Link {
     one_way_us: u64,
     /// The cuts of the link, each with its number in the scenario.
     cuts: Vec<(usize, Window)>,
+    /// Whether it is cut for good, by a fault that the scenario does not list.
+    is_severed: bool,
     /// When the link is slow, and how many times as long a frame takes then.
     slows: Vec<(Window, f64)>,
     /// When the link is poor, with the probability of a loss and the microseconds that it adds.
@@ -185,6 +187,10 @@ impl Network {
             self.cut_frames[*number] += 1;
             return Arrival::default();
         }
+        if link.is_severed {
+            counts.cut += 1;
+            return Arrival::default();
+        }
         let Some(faults) = faults else {
             return link.in_order(in_time_us, counts);
         };
@@ -223,8 +229,13 @@ impl Network {
     /// is cut.
     pub fn word_arrives(&self, at_us: u64, from: usize, to: usize) -> Option<u64> {
         let link = &self.links[from * self.node_count + to];
-        let is_cut = link.cuts.iter().any(|(_, cut)| cut.contains(at_us));
+        let is_cut = link.is_severed || link.cuts.iter().any(|(_, cut)| cut.contains(at_us));
         (!is_cut).then_some(at_us + link.one_way_us)
+    }
+
+    /// Cuts a link in one direction, for good.
+    pub(crate) fn sever(&mut self, from: usize, to: usize) {
+        self.links[from * self.node_count + to].is_severed = true;
     }
 
     /// When the last frame arrives that is on its way over this link.
@@ -275,6 +286,7 @@ impl Link {
             poor: poor
                 .map(|link| (Window::new(link.from_s, link.until_s), link.loss, us(link.delay_ms)))
                 .collect(),
+            is_severed: false,
             free_at_ns: 0,
             bytes: 0,
             last_us: 0,

@@ -29,6 +29,7 @@ use crate::report::{Report, RunFacts};
 use crate::scenario::{CutConfig, Planted, Problem, Scenario};
 use crate::swarm;
 use crate::topology::Topology;
+use crate::world::sickness::has_room_for_sickness;
 use crate::world::{
     Breach, Content, Crash, DiskSample, Ending, MessageCounts, NodeSummary, Progress, Run, TraceEntry, World,
 };
@@ -135,7 +136,12 @@ pub(crate) fn run_with(
     let finals = up_to_date(finals, &outcome.ending);
     let mut verdicts = judge::judge(scenario, &outcome, &recorder, final_reads_unanswered, finals);
     if options.fails_on_stall {
-        judge::require_progress(&mut verdicts, scenario, &recorder, &stalls.borrow());
+        judge::require_progress(
+            &mut verdicts,
+            scenario,
+            &recorder,
+            (&stalls.borrow(), options.features == Features::Drawn),
+        );
     }
     let facts = RunFacts {
         scenario: name.to_owned(),
@@ -226,6 +232,12 @@ pub(crate) fn world(
     }
     if features.has_live_queries(seed) {
         world.add_subscriber(seed.stream("subscriber"));
+    }
+    if features == Features::Drawn {
+        world.be_strict();
+    }
+    if features.has_sickness(seed) && has_room_for_sickness(scenario) {
+        world.let_sicken(seed.stream("sickness"));
     }
     if features.has_feed(seed) {
         world.add_consumer(

@@ -1,16 +1,15 @@
 //! One swarm that draws all features together. Tenants with typed tables, indexes, expiry, jobs and
 //! staged transactions run in the worlds and under the faults of the bundled swarms, which change
 //! the members too. Each seed adds groups, live queries, actions, a feed, cold reads, deploys,
-//! damage, a divergence and the loss of an evaluator, or leaves them out. Every run goes on in a
-//! rebuilt or restored database.
+//! damage, a divergence, a fault that lasts and the loss of an evaluator, or leaves them out. Every run
+//! goes on in a rebuilt or restored database.
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use plimsoll::prelude::*;
-use plimsoll_sim::internal::{KitFeatures, Spread, run_once, with_features};
-use plimsoll_sim::kit::Passed;
+use plimsoll_sim::internal::{KitFeatures, Spread, make_room_for_sickness, run_once, with_features};
 use plimsoll_sim::scenario::{ClientKind, FaultClass, Scenario};
 use plimsoll_sim::{Kit, bundled, swarm};
 use plimsoll_workload::WorkloadKind;
@@ -18,6 +17,7 @@ use plimsoll_workload::random::Seed;
 
 use crate::actions::{Provider, with_orders, with_payments};
 use crate::boards::{check_boards, with_boards};
+use crate::majority::draw_for_deploys;
 use crate::partitions::{PRICES, build, check_books};
 use crate::{chosen_seeds, show_chosen_logs, some_of};
 
@@ -29,8 +29,6 @@ struct Draw {
     deploys: bool,
     has_actions: bool,
     features: KitFeatures,
-    /// For how long the load goes on after the time in which the faults are drawn.
-    extra_load_s: f64,
 }
 
 impl Draw {
@@ -39,7 +37,8 @@ impl Draw {
         let [has_groups, deploys, is_separate, has_live_queries, is_damaged] =
             [0.3, 0.5, 0.3, 0.6, 0.3].map(|share| random.chance(share));
         let diverges = !is_damaged && Seed(seed).stream("divergence").chance(0.35);
-        let may_lose = deploys && !has_groups && !is_damaged && !diverges;
+        let has_sickness = !is_damaged && !diverges && Seed(seed).stream("is-sick").chance(0.6);
+        let may_lose = deploys && !has_groups && !is_damaged && !diverges && !has_sickness;
         let features = KitFeatures {
             has_live_queries,
             damage: is_damaged.then_some(Spread::AllButOne),
@@ -48,6 +47,8 @@ impl Draw {
             is_cold: random.chance(0.4),
             fed_table: ["orders", "ledger"].get(random.below(3) as usize).copied(),
             diverges,
+            has_sickness,
+            stops_in_call: Seed(seed).stream("stops").chance(0.3),
             loses_evaluator: may_lose && Seed(seed).stream("loss").chance(0.4),
             // Long enough for what was due at the moment of the backup, and for a deploy.
             afterlife: Some(Duration::from_secs(4)),
@@ -59,26 +60,6 @@ impl Draw {
             deploys,
             has_actions: Seed(seed).stream("actions").chance(0.5),
             features,
-            extra_load_s: 0.0,
-        }
-    }
-
-    /// Faults may follow each other so closely that no commit is due until the load ends. Such a
-    /// run shows nothing, so it is repeated with the same faults and a longer load.
-    fn run(mut self) -> Result<Passed, Vec<(String, String)>> {
-        match run_once(&self.kit(), self.seed) {
-            Err(checks) if checks.iter().all(|(check, _)| check == "work") => {
-                println!("seed {} has committed nothing, and gets a longer load", self.seed);
-                let extra_load_s = 10.0;
-                run_once(&Self { extra_load_s, ..self }.kit(), self.seed)
-            }
-            // A deploy can take as long, if its builds are lost one after the other.
-            Err(checks) if checks.iter().all(|(check, _)| check.starts_with("work of the")) => {
-                println!("the afterlife of seed {} gets a longer load", self.seed);
-                self.features.afterlife = Some(Duration::from_secs(14));
-                run_once(&self.kit(), self.seed)
-            }
-            result => result,
         }
     }
 
@@ -109,14 +90,20 @@ impl Draw {
         if is_calm {
             config.classes = vec![Loss, SlowCpu];
         }
-        let mut drawn = swarm::draw(&scenario, self.seed);
+        let mut drawn = match self.deploys {
+            true => draw_for_deploys(&scenario, self.seed),
+            false => swarm::draw(&scenario, self.seed),
+        };
+        if self.features.has_sickness {
+            make_room_for_sickness(&mut drawn.faults);
+        }
         drawn
             .faults
             .crash
             .retain(|crash| !is_calm && (!is_damaged || crash.restart_after_s.is_some()));
         drawn.world.client = ClientKind::Library;
         // A divergence needs some calm seconds, and then a deploy.
-        drawn.world.load_s += self.extra_load_s + if self.features.diverges { 9.0 } else { 0.0 };
+        drawn.world.load_s += if self.features.diverges { 9.0 } else { 0.0 };
         drawn
             .world
             .groups
@@ -141,7 +128,7 @@ impl Draw {
         }
         let drawn = self.scenario();
         with_features(kit, self.features)
-            .fail_on_stall()
+            .fail_on_any_stall()
             .at_end("the boards agree", |state, _| check_boards(state))
             .at_end("the books agree", |state, _| check_books(state))
             .scenario(move |scenario| {
@@ -167,11 +154,13 @@ fn sweep(draws: impl IntoIterator<Item = Draw>) -> BTreeMap<String, u64> {
     let (mut counts, mut failed) = (BTreeMap::<String, u64>::new(), Vec::new());
     show_chosen_logs();
     for draw in draws {
-        match draw.run() {
+        match run_once(&draw.kit(), draw.seed) {
             Ok(passed) => {
                 println!(
-                    "{draw:?}: {} commits; undecided: {:?}",
-                    passed.committed, passed.undecided
+                    "{draw:?}: {} commits; undecided: {:?}; {:?}",
+                    passed.committed,
+                    passed.undecided,
+                    passed.faults.keys()
                 );
                 failed.extend((!passed.undecided.is_empty()).then_some(draw.seed));
                 for (kind, times) in passed.faults {
@@ -251,6 +240,11 @@ fn all_features_hold_together_in_many_seeds() {
         "afterlife-rebuilt",
         "afterlife-restored",
         "feed-started-over",
+        "lasting-hung-disk",
+        "lasting-full-disk",
+        "lasting-crash-loop",
+        "lasting-cut",
+        "stop-in-call",
     ] {
         assert!(seeds.end < 100 || counts.contains_key(kind), "{kind} never happened");
     }

@@ -1,12 +1,12 @@
 //! The shop of `deploys.rs` is deployed as people really do it: compiled on each machine, with three
-//! builds at once, in any order, while a node is lost and a call crashes its build. A majority must
-//! go on committing, and the operator helps only where the manual says that the cluster waits.
+//! builds at once, in any order, while a node is lost or stays sick, and one call or all of a build
+//! crash their node. A majority must go on committing, and the operator helps only where the manual
+//! says that the cluster waits.
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
-use plimsoll_sim::internal::{KitFeatures, run_once, with_features};
+use plimsoll_sim::internal::{KitFeatures, make_room_for_sickness, run_once, with_features};
 use plimsoll_sim::scenario::{ClientKind, FaultClass, Scenario};
 use plimsoll_sim::{Kit, bundled, swarm};
 use plimsoll_workload::WorkloadKind;
@@ -14,6 +14,13 @@ use plimsoll_workload::random::Seed;
 
 use crate::deploys::shop_with_coupons;
 use crate::{chosen_seeds, show_chosen_logs, some_of};
+
+/// Draws until every node is a member of the root group, as in each cluster that can be deployed to.
+pub(crate) fn draw_for_deploys(scenario: &Scenario, seed: u64) -> Scenario {
+    let has_only_fronts = |drawn: &Scenario| drawn.world.groups.iter().all(|groups| groups.fronts.is_empty());
+    let mut draws = (0..).map(|turn: u64| swarm::draw(scenario, seed + (turn << 32)));
+    draws.find(has_only_fronts).unwrap()
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Draw {
@@ -29,12 +36,17 @@ impl Draw {
         let mut random = Seed(seed).stream("majority");
         let [has_groups, is_calm, is_separate, loses, is_poisoned, is_cold] =
             [0.35, 0.6, 0.5, 0.7, 0.3, 0.3].map(|share| random.chance(share));
+        let [has_sickness, is_bad, stops_in_call] = [0.4, 0.3, 0.3].map(|share| random.chance(share));
+        let has_bad_build = is_bad && !has_sickness;
         let features = KitFeatures {
             deploys_freely: true,
             is_cold,
             is_compiled_separately: is_separate,
-            loses_evaluator: is_calm && loses,
-            has_poison_call: is_calm && is_poisoned,
+            loses_evaluator: is_calm && loses && !has_sickness && !has_bad_build,
+            has_poison_call: is_calm && is_poisoned && !has_sickness,
+            has_sickness,
+            has_bad_build,
+            stops_in_call,
             ..KitFeatures::default()
         };
         Self {
@@ -47,15 +59,18 @@ impl Draw {
 
     fn scenario(self) -> Scenario {
         let mut scenario = bundled::load(if self.has_groups { "groups-swarm" } else { "swarm" }, &[]).unwrap();
-        // A stall takes ten seconds.
-        (scenario.workload.kind, scenario.world.load_s) = (WorkloadKind::Transfer, 18.0);
+        (scenario.workload.kind, scenario.world.load_s) = (WorkloadKind::Transfer, 12.0);
         let config = scenario.swarm.as_mut().unwrap();
         // A run costs by its ticks, so these are few and long.
         config.ticks_ms = Some(if self.has_groups { [25.0, 30.0] } else { [15.0, 20.0] });
         if self.is_calm {
             config.classes = vec![FaultClass::Loss, FaultClass::SlowCpu];
         }
-        let mut drawn = swarm::draw(&scenario, self.seed);
+        let mut drawn = draw_for_deploys(&scenario, self.seed);
+        // A poison call that trusts a lost member waits for an operator.
+        if self.features.has_sickness || self.features.has_bad_build {
+            make_room_for_sickness(&mut drawn.faults);
+        }
         if self.is_calm {
             drawn.faults.crash.clear();
             drawn.world.load_s = scenario.world.load_s;
@@ -89,7 +104,7 @@ impl Draw {
             shop_with_coupons::<1>(0.0)
         };
         with_features(shop, self.features)
-            .fail_on_stall()
+            .fail_on_any_stall()
             .scenario(move |scenario| {
                 (scenario.world, scenario.faults) = (drawn.world.clone(), drawn.faults.clone());
                 scenario.workload.clients_per_region = 6_usize.div_ceil(drawn.world.regions.len());
@@ -99,27 +114,24 @@ impl Draw {
 }
 
 /// Runs every seed, and returns how often each fault or consequence happened.
-fn sweep(seeds: Range<u64>) -> BTreeMap<String, u64> {
+fn sweep(seeds: impl IntoIterator<Item = u64>) -> BTreeMap<String, u64> {
     let (mut counts, mut failed) = (BTreeMap::<String, u64>::new(), Vec::new());
     show_chosen_logs();
-    for draw in seeds.map(Draw::of) {
-        let checks = run_once(&draw.kit(), draw.seed).and_then(|passed| {
-            let is_stuck = draw.is_calm && passed.faults.contains_key("rollout-stuck");
-            println!(
-                "{}: {} commits; undecided: {:?}",
-                draw.seed, passed.committed, passed.undecided
-            );
-            for (kind, times) in passed.faults {
-                *counts.entry(kind).or_default() += times;
+    for draw in seeds.into_iter().map(Draw::of) {
+        match run_once(&draw.kit(), draw.seed) {
+            Ok(passed) => {
+                println!("{draw:?}: {} commits; {:?}", passed.committed, passed.faults.keys());
+                failed.extend((!passed.undecided.is_empty()).then_some(draw.seed));
+                for (kind, times) in passed.faults {
+                    *counts.entry(kind).or_default() += times;
+                }
             }
-            match is_stuck {
-                true => Err(vec![("rollout".to_owned(), "a node never became ready".to_owned())]),
-                false => Ok(()),
+            Err(checks) => {
+                for (check, why) in checks {
+                    println!("{draw:?}\n  {check}: {why:.600}");
+                }
+                failed.push(draw.seed);
             }
-        });
-        for (check, why) in checks.err().into_iter().flatten() {
-            println!("{draw:?}\n  {check}: {why:.600}");
-            failed.push(draw.seed);
         }
     }
     println!("{counts:?}");
@@ -140,7 +152,14 @@ fn a_majority_goes_on_however_it_is_deployed() {
 fn a_majority_goes_on_in_many_seeds() {
     let seeds = some_of(1..501);
     let counts = sweep(seeds.clone());
-    for kind in ["evaluator-lost", "call-skipped", "membership-change", "move"] {
+    for kind in [
+        "evaluator-lost",
+        "call-skipped",
+        "bad-build",
+        "lasting-hung-disk",
+        "membership-change",
+        "move",
+    ] {
         assert!(seeds.end < 100 || counts.contains_key(kind), "{kind} never happened");
     }
 }

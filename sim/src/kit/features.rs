@@ -24,7 +24,7 @@ pub struct KitFeatures {
     /// the nodes of a zone share theirs, since a build needs a member in every group.
     pub is_compiled_separately: bool,
     /// There is a third release, deploys overlap and go in any order, and some follow the rules of
-    /// a StatefulSet. The operator brings a build back only where the manual says so.
+    /// a StatefulSet.
     pub deploys_freely: bool,
     /// At some step of a deploy, a node of the active build is lost, for seconds or for good.
     pub loses_evaluator: bool,
@@ -32,6 +32,12 @@ pub struct KitFeatures {
     pub is_cold: bool,
     /// One call crashes every node of its build.
     pub has_poison_call: bool,
+    /// Every call of a deployed release crashes its node, and it is rolled back.
+    pub has_bad_build: bool,
+    /// One node gets a fault that lasts. See [`make_room_for_sickness`](crate::internal::make_room_for_sickness).
+    pub has_sickness: bool,
+    /// One node is stopped while it runs a slow call.
+    pub stops_in_call: bool,
     /// One replica diverges, and is restarted once it is quarantined.
     pub diverges: bool,
     /// The cluster is rebuilt on the side now and then, and the run goes on for so long in a database

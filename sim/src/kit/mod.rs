@@ -112,6 +112,7 @@ pub struct Kit {
     seeds: Vec<u64>,
     sometimes: Vec<&'static str>,
     fails_on_stall: bool,
+    is_strict: bool,
     features: KitFeatures,
 }
 
@@ -144,6 +145,7 @@ impl Kit {
             seeds: (1..=10).collect(),
             sometimes: Vec::new(),
             fails_on_stall: false,
+            is_strict: false,
             features: KitFeatures::default(),
         }
     }
@@ -464,6 +466,15 @@ impl Kit {
     pub fn fail_on_stall(mut self) -> Self {
         self.fails_on_stall = true;
         self
+    }
+
+    /// Like [`Kit::fail_on_stall`], but also fails a seed in which one group stalls, or a healthy
+    /// node stays unready for as long. The load goes on until each has shown progress, and a
+    /// [deploy](Kit::deploying) waits for readiness.
+    #[must_use]
+    pub fn fail_on_any_stall(mut self) -> Self {
+        self.is_strict = true;
+        self.fail_on_stall()
     }
 
     /// Changes anything else in the scenario: delays, clocks, disks, or what clients do when an

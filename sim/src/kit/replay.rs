@@ -209,7 +209,7 @@ impl Replay<'_> {
                 // transaction.
                 return;
             }
-            Some(_) if self.seen.skipped == Some(at) => Effects {
+            Some(_) if self.seen.skipped.contains(&at) => Effects {
                 outcome: Outcome::Aborted(Abort::Skipped),
                 writes: BTreeMap::new(),
                 cost: 0,

@@ -30,9 +30,11 @@ use super::told::Told;
 use super::{story, trace};
 use crate::client::{Fleet, Latencies};
 use crate::page::{Story, faults_of};
+use crate::port::Clients;
 use crate::run::judge::{fail_if_any, judge_by, require_progress};
 use crate::run::{faults, settings};
 use crate::scenario::{Problem, Scenario};
+use crate::world::poison_call::PoisonCall;
 use crate::world::stalls::Stall;
 use crate::world::subscriber::Neighbours;
 use crate::world::{Content, Release, World};
@@ -259,15 +261,7 @@ impl Kit {
         }
         let queries =
             (self.features.has_live_queries).then(|| world.add_reading_subscriber(Seed(seed).stream("subscriber")));
-        let mut random = Seed(seed).stream("kit.poison");
-        let (poisoned_us, survivor) = (
-            2_000_000 + random.below(4_000_000),
-            random.chance(0.3).then_some(NodeId::new(1)),
-        );
-        let poison = self
-            .features
-            .has_poison_call
-            .then(|| world.poison_a_call(poisoned_us, survivor));
+        let poison = self.add_trouble(&mut world, Seed(seed), is_first);
         let (jobs, positions, stalls) = (world.note_jobs(), world.note_positions(), world.note_stalls());
         let mut ends = Vec::new();
         let mut on_end = |node, content: &Content| ends.push(sight_of(format!("replica {node}, in the end,"), content));
@@ -287,8 +281,9 @@ impl Kit {
             }
         }
         let mut rebuilds = rebuilds.map(|all| all.take()).unwrap_or_default();
-        seen.skipped = poison.and_then(|call| call.skipped());
-        run.faults.extend(seen.skipped.map(|_| ("call-skipped", 1)));
+        seen.skipped = poison.map(|calls| calls.skipped()).unwrap_or_default();
+        let skipped = seen.skipped.len() as u64;
+        run.faults.extend((skipped > 0).then_some(("call-skipped", skipped)));
         let own = seen.records.values().filter(|one| is_of_nodes(one)).cloned();
         let own = BTreeMap::from_iter(own.map(
             |Transaction {
@@ -297,17 +292,13 @@ impl Kit {
         ));
         let job_ids: Vec<_> = own.keys().copied().collect();
         seen.submitted.extend(own);
-        let mut checks = Checks::new(check::Workload::Mixed).without("strict-serializability");
-        if self.next.is_some() {
-            // Restarts come on top of the faults that a cluster must survive without a pause.
-            checks = checks.without("liveness");
-        }
+        let checks = Checks::new(check::Workload::Mixed).without("strict-serializability");
         let (mut verdicts, stalls) = (
             judge_by(checks, scenario, &run, &recorder, unanswered, &[]),
             stalls.take(),
         );
-        // The replay checks that only the poison call was skipped.
-        let skipped = seen.skipped.map(|_| Abort::Skipped.to_string());
+        // The replay checks that only poison calls were skipped.
+        let skipped = (skipped > 0).then(|| Abort::Skipped.to_string());
         if skipped.is_some_and(|text| {
             verdicts["answers"]
                 .violations()
@@ -317,7 +308,7 @@ impl Kit {
             verdicts.remove("answers");
         }
         if self.fails_on_stall {
-            require_progress(&mut verdicts, scenario, &recorder, &stalls);
+            require_progress(&mut verdicts, scenario, &recorder, (&stalls, self.is_strict));
         }
         let mut verdicts = Vec::from_iter(verdicts.into_iter().map(|(name, verdict)| (name.to_owned(), verdict)));
         let unprepared: Vec<String> = unprepared.into_iter().collect();
@@ -388,6 +379,27 @@ impl Kit {
             unregistered,
         };
         Ok((run, remains))
+    }
+
+    /// Adds the faults that no scenario can express. Returns the poison calls, if there are any.
+    fn add_trouble<C: Clients>(&self, world: &mut World<C>, seed: Seed, is_first: bool) -> Option<Rc<PoisonCall>> {
+        if self.is_strict {
+            world.be_strict();
+        }
+        if self.features.has_sickness && is_first {
+            world.let_sicken(seed.stream("sickness"));
+        }
+        if self.features.stops_in_call {
+            world.stop_in_a_call(seed.stream("slow-stop"));
+        }
+        if self.features.has_bad_build && is_first {
+            return Some(world.deploy_a_bad_build());
+        }
+        let mut random = seed.stream("kit.poison");
+        let from_us = 2_000_000 + random.below(4_000_000);
+        let survivor = random.chance(0.3).then_some(NodeId::new(1));
+        let has_poison_call = self.features.has_poison_call;
+        has_poison_call.then(|| world.poison_a_call(from_us, survivor))
     }
 
     fn is_table(&self, step: &Drawn) -> bool {

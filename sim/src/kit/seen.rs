@@ -1,7 +1,7 @@
 //! What was seen of one run in addition to its history: the transaction behind each id, the
 //! answers, and the snapshots that clients read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll::id::TransactionId;
 use plimsoll::key::{Key, KeyRange, Value};
@@ -17,8 +17,8 @@ use crate::port::{Action, Answer, RequestBody};
 /// The observations of one run.
 #[derive(Default)]
 pub(super) struct Seen {
-    /// The poison call, if it was skipped.
-    pub(super) skipped: Option<Timestamp>,
+    /// The poison calls that were skipped.
+    pub(super) skipped: BTreeSet<Timestamp>,
     /// Every transaction that was sent, by its id.
     pub(super) submitted: BTreeMap<TransactionId, Submitted>,
     /// The transactions of thunks that each client sent, oldest first.

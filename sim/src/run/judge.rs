@@ -88,18 +88,20 @@ pub(crate) fn judge_by(
 
 /// Adds the check `progress`, which fails on a stall, and fails a run whose final reads were not
 /// answered or that did no work. Beyond the budget a cluster may stop, so nothing is required there.
+/// Unless the run is strict, only a stall of the whole cluster counts.
 pub(crate) fn require_progress(
     verdicts: &mut BTreeMap<&'static str, Verdict>,
     scenario: &Scenario,
     recorder: &Recorder,
-    stalls: &[Stall],
+    (stalls, is_strict): (&[Stall], bool),
 ) {
     if scenario.faults.beyond_budget {
         return;
     }
+    let stalls = stalls.iter().filter(|stall| is_strict || stall.is_of_cluster());
     verdicts.insert(
         "progress",
-        fail_if_any("stall", stalls.iter().map(Stall::to_string).collect(), 0),
+        fail_if_any("stall", stalls.map(Stall::to_string).collect(), 0),
     );
     let counts = &recorder.counts;
     if counts.submitted > 0 && counts.committed == 0 {
@@ -406,7 +408,7 @@ mod tests {
     fn where_progress_is_required_no_work_and_unanswered_final_reads_are_failures() {
         let failing = |scenario: &Scenario, recorder: &Recorder, unanswered| {
             let mut verdicts = judge(scenario, &settled_run(), recorder, unanswered, Vec::new());
-            require_progress(&mut verdicts, scenario, recorder, &[]);
+            require_progress(&mut verdicts, scenario, recorder, (&[], false));
             verdicts.retain(|_, verdict| verdict.is_fail());
             Vec::from_iter(verdicts.into_keys())
         };

@@ -7,6 +7,7 @@ use plimsoll_workload::random::Seed;
 use plimsoll_workload::{FurtherWorkload, WorkloadConfig, WorkloadKind, registry_for};
 
 use crate::scenario::{ClientKind, Layout, Scenario, SwarmWorld};
+use crate::world::sickness::make_room_for_sickness;
 use crate::world::subscriber::Neighbours;
 use crate::{bundled, swarm};
 
@@ -40,7 +41,8 @@ pub enum Features {
     /// Calls are wrapped, stamped and marked with a build, as in a new cluster.
     #[default]
     Current,
-    /// The seed draws old records, live queries and the kind of client.
+    /// The seed draws old records, live queries, the kind of client and a fault that lasts. Progress is
+    /// judged for each group and node.
     Drawn,
     /// Old records and no build, for seeds that tests have pinned for the trace that they give.
     Pinned,
@@ -87,6 +89,9 @@ impl Options {
                     workload.strict_reads = workload.strict_reads.max(READS_SHARE - others);
                 }
             }
+            if self.features.has_sickness(Seed(seed)) && !drawn.faults.beyond_budget {
+                make_room_for_sickness(&mut drawn.faults);
+            }
             if drawn.world.groups.is_some() {
                 drawn.workload.clients_per_region *= GROUPS_CLIENTS_FACTOR;
             }
@@ -109,6 +114,11 @@ impl Features {
     /// Whether the data is larger than the memory.
     pub(super) fn is_cold(self, seed: Seed) -> bool {
         self == Self::Drawn && seed.stream("swarm.cold").chance(0.3)
+    }
+
+    /// Whether one node gets a fault that lasts.
+    pub(super) fn has_sickness(self, seed: Seed) -> bool {
+        self == Self::Drawn && seed.stream("swarm.sickness").chance(1.0 / 3.0)
     }
 
     pub(super) fn has_feed(self, seed: Seed) -> bool {

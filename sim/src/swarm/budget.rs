@@ -93,10 +93,13 @@ impl Health {
 
     /// Whether every group has a majority without these nodes.
     pub(crate) fn has_majorities(&self, impaired: &BTreeSet<usize>) -> bool {
-        self.ledger.topology.groups().all(|group| {
-            let seats = BTreeSet::from_iter(impaired.iter().filter_map(|node| self.ledger.seat(group, *node)));
-            2 * seats.len() < self.ledger.seats(group)
-        })
+        let mut groups = self.ledger.topology.groups();
+        groups.all(|group| self.has_majority(group, impaired))
+    }
+
+    pub(crate) fn has_majority(&self, group: GroupId, impaired: &BTreeSet<usize>) -> bool {
+        let seats = BTreeSet::from_iter(impaired.iter().filter_map(|node| self.ledger.seat(group, *node)));
+        2 * seats.len() < self.ledger.seats(group)
     }
 }
 

@@ -4,7 +4,7 @@
 //! table.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use plimsoll::client::output;
@@ -15,7 +15,7 @@ use plimsoll::table::{FeedMark, range_of};
 use plimsoll::thunk::{Delete, Put};
 use plimsoll::time::Hlc;
 use plimsoll_core::internal::engine::Call;
-use plimsoll_core::internal::feeds::{Advance, Consumer, FeedName, RawBatch, Step};
+use plimsoll_core::internal::feeds::{Advance, Consumer, FeedName, GroupAdvance, GroupAdvanced, RawBatch, Step};
 use plimsoll_core::internal::{is_expired_row, plain_at};
 use plimsoll_workload::random::Stream;
 
@@ -53,6 +53,8 @@ pub(super) struct FeedCopy {
     /// The number of the last call, and when the consumer looks again unless that is answered.
     call: u64,
     due_us: u64,
+    /// Whether the last transaction was for the first group alone.
+    is_by_group: bool,
     /// The last snapshot at which the copy was equal.
     equal_at: Hlc,
     /// Whether the cluster's level has no feeds.
@@ -122,12 +124,19 @@ impl FeedCopy {
 
     fn take(&mut self, site: &mut Site<'_>, step: Step) {
         let time_us = site.time_us;
+        tracing::debug!(?step, "the consumer of a feed goes on");
         match step {
             Step::Read(mode, query) => self.send(site, |_| Some(Call::Read { mode, query })),
             Step::Submit(advance) => {
-                let id = self.any_id();
-                self.send(site, |host| host.submission(time_us, id, &advance));
+                // An earlier release submits one transaction for all groups.
+                let (id, first) = (self.any_id(), advance.by_group().filter(|_| self.random.chance(0.9)));
+                self.is_by_group = first.is_some();
+                self.send(site, |host| match first {
+                    Some(first) => host.submission(time_us, id, &first),
+                    None => host.submission(time_us, id, &advance),
+                });
             }
+            Step::CatchUp(further) => self.pass_on(site, &further),
             Step::Deliver(batch) => {
                 let advance = self.apply(site, batch);
                 if self.random.chance(0.8) {
@@ -143,6 +152,16 @@ impl FeedCopy {
                     Rule::Conduct,
                     "the only consumer of a feed has met another one".to_owned(),
                 );
+            }
+        }
+    }
+
+    /// Some of these get lost, as if the consumer had crashed.
+    fn pass_on(&mut self, site: &mut Site<'_>, further: &[GroupAdvance]) {
+        for one in further {
+            let (machine, id) = (site.any_member(&mut self.random), self.any_id());
+            if self.random.chance(0.8) {
+                site.hosts[machine].submit(site.time_us, id, one, site.outside);
             }
         }
     }
@@ -181,6 +200,14 @@ impl FeedCopy {
                 }
                 step
             }
+            Answer::Settled(settlement, _) if self.is_by_group => {
+                let Ok(Ok(GroupAdvanced { advanced, further })) = output::<GroupAdvance>(&settlement.outcome) else {
+                    return;
+                };
+                self.is_refused = false;
+                self.pass_on(site, &further);
+                self.consumer.on_advanced(advanced)
+            }
             Answer::Settled(settlement, _) => {
                 let Ok(Ok(advanced)) = output::<Advance>(&settlement.outcome) else {
                     return;
@@ -207,8 +234,12 @@ impl FeedCopy {
                 table.contains(key) && !all.get(*key).is_some_and(|row| is_expired_row(key, row, at))
             };
             let sink = self.sink.borrow();
-            let copied = sink.rows.iter().filter(counts).map(plain);
-            all.iter().filter(counts).map(plain).eq(copied)
+            let [stored, copied] =
+                [&all, &sink.rows].map(|rows| BTreeSet::from_iter(rows.iter().filter(counts).map(plain)));
+            let difference = stored.symmetric_difference(&copied).next();
+            difference
+                .inspect(|row| tracing::debug!(?row, is_stored = stored.contains(row), "the copy differs"))
+                .is_none()
         })
     }
 }
@@ -229,6 +260,7 @@ impl<C: Clients> World<C> {
             is_outdated,
             call: 0,
             due_us: 0,
+            is_by_group: false,
             equal_at: Hlc::ZERO,
             is_refused: false,
         });

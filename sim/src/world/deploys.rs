@@ -1,5 +1,8 @@
 //! An operator who deploys other builds and rolls them back, again and again while the load lasts.
 
+mod bad_build;
+mod loss;
+mod recall;
 mod release;
 
 pub(crate) use release::Release;
@@ -7,29 +10,27 @@ pub(crate) use release::Release;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use plimsoll::id::GroupId;
 use plimsoll::protocol::node::Standing;
 use plimsoll::thunk::Registry;
-use plimsoll::time::Timestamp;
 use plimsoll_core::internal::builds::{self, Rollout};
 use plimsoll_workload::random::Stream;
 
 use super::faults::{Fault, Trigger};
-use super::host::Host;
+use super::host::is_ready;
 use super::{Phase, World};
 use crate::port::Clients;
+use bad_build::BadBuild;
+use loss::Loss;
+use recall::Wait;
 use release::zone_of;
 
 const FIRST_US: u64 = 2_000_000;
 /// How long each build serves alone. The first time, the second one has its migrations to run.
 const HOLD_US: u64 = 500_000;
 const FIRST_HOLD_US: u64 = 2_000_000;
-/// After this long the operator goes on although a node is not ready, or brings a build back.
+/// After this long the operator brings a build back, or goes on without a node that does not answer.
+/// Unless the run is strict, it then also goes on although a node is not ready.
 const PATIENCE_US: u64 = 3_000_000;
-/// A node takes the results of so long a time with it when it is lost.
-const WITHHELD_US: u64 = 400_000;
-/// A StatefulSet that has waited this long for running nodes would wait for ever.
-const STUCK_US: u64 = 10_000_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Manner {
@@ -52,15 +53,6 @@ impl Manner {
     const FREE: [Self; 2] = [Self::Overtaken, Self::StatefulSet];
 }
 
-/// When a node of the active build is lost, and for how long if it returns.
-#[derive(Clone, Copy)]
-struct Loss {
-    at_us: u64,
-    down_us: Option<u64>,
-    /// How much later it may be, if that finds the build on one node.
-    waits_us: u64,
-}
-
 pub(super) struct Operator {
     releases: Vec<Release>,
     /// The release that is being deployed, and the one before it.
@@ -75,8 +67,9 @@ pub(super) struct Operator {
     left: VecDeque<usize>,
     manner: Manner,
     next_us: u64,
-    blocked_since_us: Option<u64>,
+    wait: Option<Wait>,
     loss: Option<Loss>,
+    bad_build: Option<BadBuild>,
 }
 
 impl<C: Clients> World<C> {
@@ -103,24 +96,15 @@ impl<C: Clients> World<C> {
             left: VecDeque::new(),
             manner: Manner::Clean,
             next_us: FIRST_US,
-            blocked_since_us: None,
+            wait: None,
             loss: None,
+            bad_build: None,
         });
     }
 
     /// See [`KitFeatures::deploys_freely`](crate::internal::KitFeatures::deploys_freely).
     pub(crate) fn deploy_freely(&mut self) {
         self.operator.as_mut().expect("there are deploys").is_free = true;
-    }
-
-    /// Has a node of the active build lost during the first deploys.
-    pub(crate) fn lose_an_evaluator(&mut self, mut random: Stream) {
-        let operator = self.operator.as_mut().expect("there are deploys");
-        operator.loss = Some(Loss {
-            at_us: FIRST_US + HOLD_US + random.below(3_000_000),
-            down_us: random.chance(0.5).then(|| 500_000 + random.below(4_000_000)),
-            waits_us: random.below(2) * 3_000_000,
-        });
     }
 
     /// Whether the operator is about to restart a node whatever the cluster does.
@@ -133,173 +117,82 @@ impl<C: Clients> World<C> {
         let Some(mut operator) = self.operator.take() else {
             return;
         };
-        let seen = Vec::from_iter(self.members().map(|host| (host.place(), host.inspect(time_us))));
-        if time_us.is_multiple_of(1_000_000) {
-            for (node, (standing, Rollout { own, active, .. })) in
-                seen.iter().filter_map(|(node, one)| Some((node, one.as_ref()?)))
-            {
-                let active = active.as_ref().map(|active| active.build);
-                tracing::info!(time_us, node = %self.hosts[*node].id(), ?standing, ?own, ?active, "status");
-            }
-        }
-        let answers = || seen.iter().filter_map(|(node, answer)| Some((*node, answer.as_ref()?)));
-        if let Some(last) = answers()
-            .filter_map(|(_, (_, rollout))| Some(rollout.active.as_ref()?.switches))
-            .max()
-        {
-            let switches = self.outside.faults.entry("switch").or_default();
-            *switches = u64::from(last).max(*switches);
-        }
-        let is_active = |rollout: &Rollout| {
-            rollout
-                .active
-                .as_ref()
-                .is_some_and(|one| Some(one.build) == rollout.own)
-        };
-        if let Some(loss) = operator
-            .loss
-            .as_mut()
-            .filter(|loss| loss.at_us <= time_us && self.outside.withholding.is_none())
-        {
-            // Half of the losses wait for the worst moment, at which no other node has the build.
-            let active = Vec::from_iter(
-                answers()
-                    .filter(|(_, (_, rollout))| is_active(rollout))
-                    .map(|(node, _)| node),
-            );
-            let is_alone = active.len() == 1 && answers().count() == seen.len();
-            if let Some(node) = active
-                .last()
-                .filter(|_| is_alone || loss.at_us + loss.waits_us <= time_us)
-            {
-                (self.outside.withholding, loss.at_us) = (Some(*node), time_us + WITHHELD_US);
-            }
-        }
-        if let Some(node) = self.outside.withholding
-            && let Some(Loss { down_us, .. }) = operator.loss.take_if(|loss| loss.at_us <= time_us)
-        {
-            self.outside.withholding = None;
-            *self.outside.faults.entry("evaluator-lost").or_default() += 1;
-            let lost = down_us.is_none().then(|| self.hosts[node].id());
-            self.outside.poison_call.iter().for_each(|call| call.lost.set(lost));
-            let (trigger, restart_after_us) = (Trigger::Now, down_us);
-            self.on_fault(
-                time_us,
-                Fault::Crash {
-                    node,
-                    trigger,
-                    restart_after_us,
-                },
-            );
-        }
-        // The poison call is chosen once it is known which node it must not trust.
-        if let Some(call) = self.outside.poison_call.as_ref().filter(|_| operator.loss.is_some()) {
-            call.from_us.update(|from_us| from_us.max(time_us + HOLD_US));
-        }
-        // As the manual advises, a build is brought back on a sound node if there is one.
-        let is_damaged = |node| self.rot.as_ref().is_some_and(|rot| rot.has_hit_all_of(node));
-        let blocked = answers().filter_map(|(node, (standing, _))| match standing {
-            Standing::Blocked(stop) => Some((stop.at, is_damaged(node), node, builds::awaited(stop)?)),
-            _ => None,
-        });
-        let blocked = blocked.min();
-        operator.blocked_since_us = blocked.map(|_| operator.blocked_since_us.unwrap_or(time_us));
-        let is_ready = answers()
-            .filter(|(_, (standing, _))| matches!(standing, Standing::Serving | Standing::Learning))
-            .count()
-            == seen.len().max(1);
+        let standings = self.look_at_members(time_us);
+        self.step_loss(time_us, &mut operator);
         if operator.manner == Manner::Regretted
             && operator.left.is_empty()
-            && let Some((node, _)) = answers().next()
+            && let Some((node, _)) = standings.first()
         {
             operator.manner = Manner::Together;
             let trigger = Trigger::AtSync(1 + operator.random.below(24) as u32);
-            self.restart_with(
-                time_us,
-                node,
-                operator.releases[operator.previous].build_for(node),
-                (trigger, 1_000),
-            );
-        } else if let Some((record, _, first, build)) = blocked
-            // A machine can be given only its own build of a release that each one compiles.
-            && let Some((node, awaited)) = ([first].into_iter().chain(0..self.outside.topology.node_count()))
-                .flat_map(|node| operator.releases.iter().map(move |release| (node, release.build_for(node))))
-                .find(|(_, registry)| builds::build_of(registry) == Some(build))
+            let build = operator.releases[operator.previous].build_for(*node);
+            self.restart_with(time_us, *node, build, (trigger, 1_000));
+        } else if !self.step_recall(time_us, &mut operator, &standings)
+            && !self.step_bad_build(time_us, &mut operator)
+            && self.may_deploy(time_us, &operator)
+            && self.has_waited_for_readiness(time_us, &operator, &standings)
         {
-            let may_wait = self.may_wait_for_build(time_us, first, record);
-            if may_wait {
-                self.stalls.excuse();
+            self.deploy_next(time_us, &mut operator);
+        }
+        self.operator = Some(operator);
+    }
+
+    /// Returns the standing of each member that answers, and counts the switches.
+    fn look_at_members(&mut self, time_us: u64) -> Vec<(usize, Standing)> {
+        let seen = self.members().filter_map(|host| Some((host, host.inspect(time_us)?)));
+        let (mut standings, mut switches) = (Vec::new(), None);
+        for (host, (standing, Rollout { own, active, .. })) in seen {
+            switches = switches.max(active.as_ref().map(|active| u64::from(active.switches)));
+            if time_us.is_multiple_of(1_000_000) {
+                let active = active.map(|active| active.build);
+                tracing::info!(time_us, node = %host.id(), ?standing, ?own, ?active, "status");
             }
-            // Each new epoch may have voided a record.
-            let epoch_us = self
-                .outside
-                .epochs
-                .last()
-                .map_or(0, |(began_us, _)| time_us.min(*began_us));
-            if (may_wait || !operator.is_free)
-                && operator
-                    .blocked_since_us
-                    .take_if(|since_us| time_us - epoch_us.max(*since_us) >= PATIENCE_US)
-                    .is_some()
-            {
-                self.restart_with(time_us, node, awaited, (Trigger::Now, 50_000));
-                // Voiding needs every holder in the root group, as in all real clusters.
-                let root = self.outside.topology.nodes_of(GroupId::ROOT);
-                let can_void = seen.iter().all(|(node, _)| root.contains(node));
-                let name = if can_void {
-                    "build-recalled"
-                } else {
-                    "build-recalled-for-layout"
-                };
-                *self.outside.faults.entry(name).or_default() += 1;
-                operator.next_us = time_us + PATIENCE_US;
-            }
-        } else if (self.phase == Phase::Load || (!operator.left.is_empty() || operator.manner == Manner::Overtaken) && !self.clients.is_idle())
+            standings.push((host.place(), standing));
+        }
+        if let Some(switches) = switches {
+            let counted = self.outside.faults.entry("switch").or_default();
+            *counted = switches.max(*counted);
+        }
+        standings
+    }
+
+    fn may_deploy(&self, time_us: u64, operator: &Operator) -> bool {
+        let is_under_way = !operator.left.is_empty() || operator.manner == Manner::Overtaken;
+        (self.phase == Phase::Load || is_under_way && !self.clients.is_idle())
             && time_us >= operator.next_us
             && (operator.is_set_up)()
             && self.outside.withholding.is_none()
             && !self.is_about_to_diverge()
             // Otherwise one outage of all nodes could follow the other, or hide a stall.
-            && (!operator.is_free || !operator.left.is_empty() || operator.manner == Manner::Overtaken || self.stalls.has_commit_since(operator.next_us))
+            && (!self.stalls.is_strict || is_under_way || self.stalls.has_commit_since(operator.next_us))
             // Among mixed builds of which none is active, every replica would run its own code.
             && (self.outside.faults.contains_key("switch") || !builds::has_program(operator.releases[0].build_for(0)))
-        {
-            let is_hasty = operator.manner == Manner::Hasty && !operator.left.is_empty();
-            // A StatefulSet would wait for a dead node too, until somebody steps in.
-            let is_strict = operator.manner == Manner::StatefulSet && answers().count() == seen.len();
-            let is_overdue = time_us >= operator.next_us + if is_strict { STUCK_US } else { PATIENCE_US };
-            if is_strict && is_overdue && !is_ready {
-                self.count("rollout-stuck");
-            }
-            if is_ready || is_hasty || is_overdue {
-                self.deploy_next(time_us, &mut operator);
-            }
-        }
-        self.operator = Some(operator);
     }
 
-    /// Whether the manual excuses that `node` waits for the build of a record: a node that it
-    /// trusts is away or has lost power, or some group's members cannot all be asked.
-    fn may_wait_for_build(&self, time_us: u64, node: usize, record: Timestamp) -> bool {
-        let (topology, members) = (&self.outside.topology, Vec::from_iter(self.members().map(Host::place)));
-        let Some(record) = self.hosts[node].record_at(record) else {
-            return false;
-        };
-        let may_have_answered = |host: &Host| {
-            let is_away = !host.is_up(time_us)
-                || !members.contains(&host.place())
-                || self.hosts[node].silent(time_us).contains(&host.id());
-            builds::trusts(record, host.id()) && (is_away || host.has_lost_power())
-        };
-        let is_fixed = topology.layout().is_some_and(|layout| layout.seating().is_none());
-        self.hosts[..topology.node_count()].iter().any(may_have_answered)
-            || is_fixed && topology.nodes_of(GroupId::ROOT).len() < members.len()
+    fn has_waited_for_readiness(&self, time_us: u64, operator: &Operator, standings: &[(usize, Standing)]) -> bool {
+        let are_ready = standings.iter().all(|(_, standing)| is_ready(standing));
+        let (do_all_answer, is_overdue) = (
+            standings.len() == self.members().count().max(1),
+            time_us >= operator.next_us + PATIENCE_US,
+        );
+        let mut sick = self.hosts.iter().filter(|host| self.is_sick(host.place()));
+        match operator.manner {
+            Manner::Hasty if !operator.left.is_empty() => true,
+            Manner::StatefulSet if sick.any(|host| !host.is_ready(time_us)) => false,
+            _ if self.stalls.is_strict => are_ready && (do_all_answer || is_overdue),
+            _ => are_ready && do_all_answer || is_overdue,
+        }
+    }
+
+    fn nodes_by_zone(&self) -> Vec<usize> {
+        let mut nodes = Vec::from_iter(0..self.outside.topology.node_count());
+        nodes.sort_by_key(|node| zone_of(*node, &self.outside.topology));
+        nodes
     }
 
     fn begin_deploy(&mut self, time_us: u64, operator: &mut Operator) {
         let (topology, random) = (&self.outside.topology, &mut operator.random);
-        let mut nodes = Vec::from_iter(0..topology.node_count());
-        nodes.sort_by_key(|node| zone_of(*node, topology));
+        let mut nodes = self.nodes_by_zone();
         operator.manner = Manner::ORDERLY[random.below(5) as usize];
         let mut target = (operator.target + 1) % operator.releases.len();
         if operator.is_free {
@@ -354,8 +247,11 @@ impl<C: Clients> World<C> {
         }
     }
 
-    /// A node that is down gets the build when it comes back.
+    /// A node that is down gets the build when it comes back. Nobody touches a sick one.
     fn restart_with(&mut self, time_us: u64, node: usize, build: &Arc<Registry>, (trigger, down_us): (Trigger, u64)) {
+        if self.is_sick(node) {
+            return;
+        }
         tracing::info!(time_us, node = %self.hosts[node].id(), build = ?builds::build_of(build), "deploying");
         self.hosts[node].install(Arc::clone(build));
         if self.hosts[node].is_counted_on() {

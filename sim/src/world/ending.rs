@@ -13,7 +13,7 @@ use crate::port::Clients;
 
 impl<C: Clients> World<C> {
     /// The machines of the last epoch's members. The run does not wait for nodes that have left,
-    /// have not joined yet, have lost their disk, or were made to diverge.
+    /// have not joined yet, have lost their disk, or are given up.
     pub(super) fn members(&self) -> impl Iterator<Item = &Host> {
         let sound = self.hosts.iter().filter(|host| host.is_counted_on());
         let memberships = sound.filter_map(Host::membership);
@@ -25,15 +25,26 @@ impl<C: Clients> World<C> {
             .is_some_and(|layout| layout.seating().is_none());
         let is_member = move |host: &&Host| {
             host.is_counted_on()
-                && !host.has_diverged()
+                && !self.is_given_up(host)
                 && (is_fixed || last.is_some_and(|last| last.is_member(host.id())))
         };
         self.hosts.iter().filter(is_member)
     }
 
+    /// Whether a machine was made to diverge, or has a fault that lasts.
+    pub(super) fn is_given_up(&self, host: &Host) -> bool {
+        host.has_diverged() || self.is_sick(host.place())
+    }
+
+    pub(super) fn end_load(&mut self) {
+        self.clients.stop();
+        self.phase = Phase::Finish;
+        self.look_for_the_end();
+    }
+
     /// Goes on to the next phase if the clients are done, or the replicas are.
     pub(super) fn look_for_the_end(&mut self) {
-        if self.phase == Phase::Load || self.phase == Phase::Finish && !self.clients.is_idle() {
+        if matches!(self.phase, Phase::Load | Phase::Tail) || self.phase == Phase::Finish && !self.clients.is_idle() {
             return;
         }
         let bounds: Vec<Hlc> = self.members().flat_map(Host::bounds).map(|(_, bound)| bound).collect();
@@ -49,7 +60,10 @@ impl<C: Clients> World<C> {
             && self.feed_copy.as_ref().is_none_or(|copy| copy.is_current_at(bound))
             && !self.has_unnoticed_divergence()
             && bounds.iter().all(|evaluated| *evaluated >= bound)
-            && !self.hosts.iter().any(|host| host.is_counted_on() && host.is_changing())
+            && !self
+                .hosts
+                .iter()
+                .any(|host| host.is_counted_on() && host.is_changing() && !self.is_sick(host.place()))
         {
             self.phase = Phase::Settled(bound);
         }

@@ -15,6 +15,7 @@ mod glance;
 mod log;
 mod poison;
 mod probe;
+mod progress;
 mod rebuilt;
 mod relay;
 mod replicas;
@@ -39,6 +40,7 @@ use plimsoll_core::internal::builds::carries_results;
 use plimsoll_core::internal::engine::{Call, Effect, Engine, Input};
 
 pub(crate) use glance::Glance;
+pub(super) use progress::is_ready;
 use replicas::Trail;
 pub(super) use replicas::entries;
 use worker::{Desk, Task};
@@ -92,6 +94,8 @@ pub(super) struct Host {
     paused_until_us: u64,
     /// Whether the deadly transaction ends the process here when it is evaluated.
     is_deadly: bool,
+    /// Whether a poison call has ended its last process, and no other has started since.
+    has_ended_itself: bool,
     /// How many times as long single transactions take to evaluate here.
     thunk_factor: f64,
     /// Whether code was installed since its node last started.
@@ -200,6 +204,7 @@ impl Host {
             armed: None,
             paused_until_us: 0,
             is_deadly: false,
+            has_ended_itself: false,
             thunk_factor: 1.0,
             has_new_code: false,
             counted: Counters::default(),

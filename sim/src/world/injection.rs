@@ -17,6 +17,9 @@ use crate::scenario::SlowPart;
 impl<C: Clients> World<C> {
     pub(super) fn on_fault(&mut self, time_us: u64, fault: Fault) {
         const CLOCK_LIMIT_NS: u64 = 500_000_000;
+        if self.would_cure(&fault) {
+            return;
+        }
         let count = |outside: &mut Outside, kind| *outside.faults.entry(kind).or_default() += 1;
         let outside = &mut self.outside;
         match fault {

@@ -81,11 +81,6 @@ impl Unsynced {
         self.write_back();
     }
 
-    /// Whether it has ever lost the journal.
-    pub(super) fn has_lost_power(&self) -> bool {
-        self.boot.get() > 0
-    }
-
     /// Writes everything back, as the system does in time. Otherwise the disk would keep every write.
     pub(super) fn write_back(&self) {
         for name in self.disk.names().expect(SOUND) {

@@ -19,6 +19,7 @@ pub(crate) mod divergence;
 mod durability;
 mod ending;
 mod event;
+mod excuses;
 mod faults;
 mod host;
 mod injection;
@@ -30,13 +31,15 @@ mod observed;
 mod outcome;
 mod outside;
 mod planted;
-mod poison_call;
+pub(crate) mod poison_call;
 mod reads;
 mod relays;
 mod requests;
 pub(crate) mod rot;
 mod section;
+pub(crate) mod sickness;
 mod site;
+mod slow_stop;
 pub(crate) mod stalls;
 mod storage;
 mod stranger;
@@ -127,6 +130,8 @@ pub struct World<C> {
     operator: Option<deploys::Operator>,
     rot: Option<rot::Rot>,
     divergence: Option<divergence::Divergence>,
+    sickness: Option<sickness::Sickness>,
+    slow_stop: Option<slow_stop::SlowStop>,
     rebuilds: Option<afterlife::Rebuilds>,
     subscriber: Option<subscriber::Subscriber>,
     feed_copy: Option<consumer::FeedCopy>,
@@ -141,6 +146,8 @@ pub struct World<C> {
 enum Phase {
     /// Clients send.
     Load,
+    /// Clients go on until a strict run has seen progress, but no further fault is caused.
+    Tail,
     /// Clients finish what is open.
     Finish,
     /// Everything is answered. Every replica must reach this bound.
@@ -225,6 +232,8 @@ impl<C: Clients> World<C> {
             operator: None,
             rot: None,
             divergence: None,
+            sickness: None,
+            slow_stop: None,
             rebuilds: None,
             subscriber: None,
             feed_copy: None,
@@ -350,9 +359,10 @@ impl<C: Clients> World<C> {
         let mut events_at_this_moment = 0;
         while let Some((time_us, event)) = self.next_event(until_us) {
             if self.phase == Phase::Load && time_us >= self.load_us {
-                self.clients.stop();
-                self.phase = Phase::Finish;
-                self.look_for_the_end();
+                match self.stalls.is_strict {
+                    true => self.phase = Phase::Tail,
+                    false => self.end_load(),
+                }
             }
             if matches!(self.phase, Phase::Settled(_)) || time_us >= self.limit_us {
                 return false;
@@ -446,7 +456,8 @@ impl<C: Clients> World<C> {
                 let request = self.outside.requests.take(slot);
                 self.note(time_us, EventKind::Request, node.into(), request.call);
                 self.outside.record(|tape| tape.on_request(time_us, request.call));
-                self.stalls.on_request(time_us, node.into(), &request);
+                self.stalls
+                    .on_request(time_us, &self.hosts[usize::from(node)], &request);
                 self.hosts[usize::from(node)].on_request(time_us, request, &mut self.outside);
             }
             Event::Response { slot } => {
@@ -486,13 +497,16 @@ impl<C: Clients> World<C> {
                     }
                 }
                 self.look_for_a_stall(time_us);
+                self.look_for_the_end_of_the_tail(time_us);
+                self.step_sickness(time_us);
+                self.step_slow_stop(time_us);
                 self.step_divergence(time_us);
                 self.try_rebuilds(time_us);
                 self.operate(time_us);
                 self.spread_rot(time_us);
                 self.step_subscriber(time_us);
                 self.step_consumer(time_us);
-                if self.keeps_up && self.phase == Phase::Load {
+                if self.keeps_up && matches!(self.phase, Phase::Load | Phase::Tail) {
                     for host in &mut self.hosts {
                         host.keep_up(time_us, &mut self.outside);
                     }

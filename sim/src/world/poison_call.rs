@@ -1,70 +1,82 @@
-//! A call or job of the program that crashes every node of its build, and that no operator skips.
+//! Calls or jobs of the program that crash every node of their build, and that no operator skips:
+//! one of them, or all those of a bad build.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use plimsoll::id::NodeId;
 use plimsoll::protocol::Batch;
 use plimsoll::thunk::{RESERVED_PREFIX, Registry};
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll::transaction::Transaction;
 use plimsoll_core::internal::builds::{Build, build_of, trusts};
 
 use super::World;
+use super::host::Host;
 use crate::port::Clients;
 
 #[derive(Debug, Default)]
 pub(crate) struct PoisonCall {
-    /// When to choose it.
-    pub(super) from_us: Cell<u64>,
-    /// A node that is lost for good. A call that trusts it could be neither run nor skipped.
+    /// When to choose a single call; `None` if there is to be none, or it has been chosen.
+    pub(super) from_us: Cell<Option<u64>>,
+    /// The builds of which every further call is poison.
+    pub(super) bad_builds: RefCell<Vec<Build>>,
+    /// A node that is lost for good. A call that trusts it is skipped only after its removal.
     pub(super) lost: Cell<Option<NodeId>>,
-    /// A node that can run the call, as if it had more memory.
+    /// A node that can run the calls, as if it had more memory.
     survivor: Option<NodeId>,
-    /// The last record that any worker was given before the call was chosen.
+    /// The last record that any worker was given. Only later ones can become poison.
     handed_out: Cell<Hlc>,
-    record: Cell<Option<Timestamp>>,
-    is_skipped: Cell<bool>,
+    records: RefCell<BTreeSet<Timestamp>>,
+    skipped: RefCell<BTreeSet<Timestamp>>,
 }
 
 impl PoisonCall {
-    /// The call, if this batch has it, and whether it crashes this node.
+    /// The calls in this batch, each with whether it crashes this node.
     pub(super) fn find_in(
         &self,
         batch: &Batch,
         (node, registry): (NodeId, &Registry),
         time_us: u64,
-    ) -> Option<(Timestamp, bool)> {
-        if self.record.get().is_none() {
-            let before = self.handed_out.replace(batch.upto.max(self.handed_out.get()));
-            let mut new = batch
-                .records
-                .iter()
-                .filter(|(at, _)| at.hlc > before && time_us >= self.from_us.get())
-                .filter(|(_, one)| self.lost.get().is_none_or(|lost| !trusts(&one.transaction, lost)));
-            let call = new.find(|(_, one)| {
-                Build::of(&one.transaction).is_some()
-                    && !one.transaction.submitted_thunk().name.starts_with(RESERVED_PREFIX)
-            });
-            self.record.set(call.map(|(at, _)| *at));
+    ) -> Vec<(Timestamp, bool)> {
+        let before = self.handed_out.replace(batch.upto.max(self.handed_out.get()));
+        let (mut records, mut found) = (self.records.borrow_mut(), Vec::new());
+        for (at, record) in &batch.records {
+            if at.hlc > before && self.chooses(&record.transaction, time_us) {
+                records.insert(*at);
+            }
+            if records.contains(at) {
+                // A skipped record has no build.
+                let is_own = Build::of(&record.transaction) == build_of(registry);
+                found.push((*at, is_own && self.survivor != Some(node)));
+            }
         }
-        let (at, record) = batch.records.iter().find(|(at, _)| Some(*at) == self.record.get())?;
-        // A skipped record has no build.
-        Some((
-            *at,
-            Build::of(&record.transaction) == build_of(registry) && self.survivor != Some(node),
-        ))
+        found
     }
 
-    /// Notes whether a node knows a decree that skips it.
-    pub(super) fn note_skip(&self, is_skipped: impl FnOnce(Timestamp) -> bool) {
-        if self.record.get().is_some_and(is_skipped) {
-            self.is_skipped.set(true);
+    fn chooses(&self, call: &Transaction, time_us: u64) -> bool {
+        let Some(build) = Build::of(call).filter(|_| !call.submitted_thunk().name.starts_with(RESERVED_PREFIX)) else {
+            return false;
+        };
+        let is_single = self.from_us.get().is_some_and(|from_us| from_us <= time_us)
+            && self.lost.get().is_none_or(|lost| !trusts(call, lost));
+        if is_single {
+            self.from_us.set(None);
         }
+        is_single || self.bad_builds.borrow().contains(&build)
     }
 
-    /// The call, if a replica has skipped it.
-    pub(crate) fn skipped(&self) -> Option<Timestamp> {
-        self.record.get().filter(|_| self.is_skipped.get())
+    /// Notes for which of them a node knows a decree that skips them.
+    pub(super) fn note_skips(&self, is_skipped: impl Fn(Timestamp) -> bool) {
+        let records = self.records.borrow();
+        let skipped = records.iter().filter(|record| is_skipped(**record));
+        self.skipped.borrow_mut().extend(skipped);
+    }
+
+    /// The calls that a replica has skipped.
+    pub(crate) fn skipped(&self) -> BTreeSet<Timestamp> {
+        self.skipped.borrow().clone()
     }
 }
 
@@ -72,10 +84,16 @@ impl<C: Clients> World<C> {
     /// Makes the first call from this moment on a poison one.
     pub(crate) fn poison_a_call(&mut self, from_us: u64, survivor: Option<NodeId>) -> Rc<PoisonCall> {
         let call = PoisonCall {
-            from_us: Cell::new(from_us),
+            from_us: Cell::new(Some(from_us)),
             survivor,
             ..PoisonCall::default()
         };
         Rc::clone(self.outside.poison_call.insert(Rc::new(call)))
+    }
+
+    /// Whether a machine has a build installed in which every call is poison.
+    pub(super) fn has_bad_build(&self, host: &Host) -> bool {
+        let found = self.outside.poison_call.as_ref().zip(host.installed_build());
+        found.is_some_and(|(poison, build)| poison.bad_builds.borrow().contains(&build))
     }
 }

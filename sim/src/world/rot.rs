@@ -54,11 +54,6 @@ fn leaves_a_copy(hit: &BTreeMap<usize, Vec<BlockExtent>>) -> bool {
 }
 
 impl Rot {
-    /// Whether all replicas of this machine may be damaged.
-    pub(super) fn has_hit_all_of(&self, machine: usize) -> bool {
-        self.damaged.contains(&machine) && !self.spared.contains(&machine)
-    }
-
     /// The machines that may be unable to heal for as long as these are `impaired`.
     pub(super) fn stranded_by(&self, impaired: &BTreeSet<usize>) -> Vec<usize> {
         let lacks_copy = !self.spared.is_disjoint(impaired);

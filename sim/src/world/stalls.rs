@@ -1,17 +1,23 @@
 //! Finds stalls: long times in which clients submit to a healthy majority, and nothing is committed.
 //!
-//! The clock of a stall restarts whenever a submitted transaction gets its outcome. It stands still
-//! while some group lacks a healthy majority, and while no healthy member has been asked, so neither
-//! an outage beyond the [budget](crate::swarm::budget) nor a client that waits for a dead node counts.
+//! Each group has a clock, which restarts when a transaction in that group gets its outcome. It runs
+//! while a healthy member is asked for such a transaction and no [excuse](super::excuses) holds. A
+//! further clock judges the cluster as a whole, and more leniently: any outcome restarts it, it stands
+//! while any group has an excuse, and a node has time to catch up after each start.
+//!
+//! A *strict* run also wants each healthy node to become ready. Its load has a tail, in which no
+//! further fault is caused, and which lasts until all clocks have shown progress or run out.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::rc::Rc;
 
+use plimsoll::id::{GroupId, NodeId};
+
+use super::excuses::Excuse;
 use super::host::Host;
-use super::rot::Rot;
-use super::{SAMPLE_US, World};
+use super::{Phase, SAMPLE_US, World};
 use crate::cost::us;
 use crate::port::{ClientRequest, ClientResponse, Clients, RequestBody, ResponseBody};
 use crate::scenario::Scenario;
@@ -28,44 +34,92 @@ const BLOCKED_US: u64 = 2_000_000;
 /// A node that has turned a transaction away counts as asked for this long.
 const REFUSAL_US: u64 = 1_000_000;
 
-/// The name of a stall among the counts of faults and their consequences.
-pub(crate) const STALL: &str = "stall";
+/// A pause from this length on keeps the tail going, and counts as the use of an excuse.
+const PAUSE_US: u64 = 1_000_000;
+
+/// The tail has at least so many outcomes, and at most this length.
+const TAIL_OUTCOMES: u64 = 8;
+const TAIL_MAX_US: u64 = 60_000_000;
+
+/// Who has made no progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Subject {
+    Cluster,
+    Group(GroupId),
+    Node(NodeId),
+}
 
 /// One stall, in virtual microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stall {
-    last_commit_us: u64,
+    subject: Subject,
+    since_us: u64,
     noticed_us: u64,
+}
+
+impl Stall {
+    /// Whether the lenient clock has found it.
+    pub(crate) fn is_of_cluster(&self) -> bool {
+        self.subject == Subject::Cluster
+    }
 }
 
 impl fmt::Display for Stall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const ASKED: &str = "clients submitted to a healthy, connected majority";
+        let (what, although) = match self.subject {
+            Subject::Cluster => ("nothing was committed".to_owned(), ASKED),
+            Subject::Group(GroupId::ROOT) => ("no transaction got an outcome".to_owned(), ASKED),
+            Subject::Group(group) => (format!("nothing was committed in {group}"), ASKED),
+            Subject::Node(node) => (format!("{node} was not ready"), "it belonged to a healthy majority"),
+        };
         write!(
             f,
-            "nothing was committed from {:.1} s to {:.1} s, although clients submitted to a healthy, connected \
-             majority for {} s of that time",
-            self.last_commit_us as f64 / 1e6,
+            "{what} from {:.1} s to {:.1} s, although {although} for {} s of that time",
+            self.since_us as f64 / 1e6,
             self.noticed_us as f64 / 1e6,
             STALL_US / 1_000_000
         )
     }
 }
 
+#[derive(Clone, Copy, Default)]
+struct Clock {
+    /// When there was progress last.
+    since_us: u64,
+    /// How much of the time since then counts.
+    stalled_us: u64,
+    /// When progress was awaited last, excused or not, and for how long since there was any.
+    awaited_at_us: u64,
+    awaited_us: u64,
+}
+
+/// A submission at a node.
+struct Asked {
+    node: usize,
+    groups: Vec<GroupId>,
+    /// When it stops counting.
+    until_us: u64,
+}
+
 /// Watches the submissions of clients and their answers.
 pub(super) struct StallMonitor {
     /// `None` if the faults are such that the cluster owes no progress.
     health: Option<Health>,
+    pub(super) is_strict: bool,
     deadline_us: u64,
-    /// The unanswered submissions by call, each with its node and the time of its arrival.
-    pending: BTreeMap<u64, (usize, u64)>,
-    /// When each node last answered a submission without an outcome.
-    refused_us: BTreeMap<usize, u64>,
+    /// When the last submission has arrived.
+    asked_us: u64,
+    /// The unanswered submissions by call, and those that were answered without an outcome.
+    pending: BTreeMap<u64, Asked>,
+    refused: Vec<Asked>,
     /// When each node was last seen down, paused or behind a blocked stream. The plan of faults does
     /// not say that: deploys and damage restart nodes too.
     down_us: BTreeMap<usize, u64>,
-    last_commit_us: u64,
-    /// How much of the time since then counts.
-    stalled_us: u64,
+    clocks: BTreeMap<Subject, Clock>,
+    used: BTreeSet<Excuse>,
+    /// How many outcomes there were since the tail could have ended first.
+    tail_outcomes: u64,
     stalls: Rc<RefCell<Vec<Stall>>>,
 }
 
@@ -73,32 +127,57 @@ impl StallMonitor {
     pub(super) fn new(scenario: &Scenario) -> Self {
         Self {
             health: Health::of(scenario),
+            is_strict: false,
             deadline_us: us(scenario.workload.deadline_ms),
+            asked_us: 0,
             pending: BTreeMap::new(),
-            refused_us: BTreeMap::new(),
+            refused: Vec::new(),
             down_us: BTreeMap::new(),
-            last_commit_us: 0,
-            stalled_us: 0,
+            clocks: BTreeMap::new(),
+            used: BTreeSet::new(),
+            tail_outcomes: 0,
             stalls: Rc::default(),
         }
     }
 
-    pub(super) fn on_request(&mut self, time_us: u64, node: usize, request: &ClientRequest) {
+    pub(super) fn on_request(&mut self, time_us: u64, host: &Host, request: &ClientRequest) {
         if let RequestBody::Submit { .. } = request.body {
-            self.pending.insert(request.call, (node, time_us));
+            let asked = Asked {
+                node: host.place(),
+                groups: host.groups_of(&request.body),
+                until_us: time_us + self.deadline_us,
+            };
+            self.pending.insert(request.call, asked);
+            self.asked_us = time_us;
         }
     }
 
     pub(super) fn on_response(&mut self, time_us: u64, response: &ClientResponse) {
         match (self.pending.remove(&response.call), &response.body) {
-            (Some(_), ResponseBody::Settled(_)) => (self.last_commit_us, self.stalled_us) = (time_us, 0),
-            (Some((node, _)), _) => drop(self.refused_us.insert(node, time_us)),
+            (Some(asked), ResponseBody::Settled(_)) => {
+                self.tail_outcomes += 1;
+                for subject in asked.groups.into_iter().map(Subject::Group).chain([Subject::Cluster]) {
+                    self.on_progress(subject, time_us);
+                }
+            }
+            (Some(asked), _) => self.refused.push(Asked {
+                until_us: time_us + REFUSAL_US,
+                ..asked
+            }),
             (None, _) => {}
         }
     }
 
+    fn on_progress(&mut self, subject: Subject, since_us: u64) {
+        let restarted = Clock {
+            since_us,
+            ..Clock::default()
+        };
+        self.clocks.insert(subject, restarted);
+    }
+
     pub(super) fn has_commit_since(&self, time_us: u64) -> bool {
-        self.last_commit_us >= time_us
+        self.clocks.get(&Subject::Cluster).map_or(0, |clock| clock.since_us) >= time_us
     }
 
     /// Whether the plan of faults spares every node during this time.
@@ -108,27 +187,23 @@ impl StallMonitor {
         health.is_some_and(|health| moments_us.all(|at_us| health.impaired_at(at_us as f64 / 1e6).is_empty()))
     }
 
-    /// Notes that the cluster waits for its operator, as the manual allows.
-    pub(super) fn excuse(&mut self) {
-        self.stalled_us = 0;
+    /// Whether every group keeps its majority without this node.
+    pub(super) fn can_spare(&self, node: usize) -> bool {
+        let health = self.health.as_ref();
+        health.is_some_and(|health| health.has_majorities(&BTreeSet::from([node])))
     }
 
-    /// Whether the cluster owes a commit now: it has its majorities, and a healthy member is asked.
-    fn is_commit_due(&self, time_us: u64, members: &[usize], rot: Option<&Rot>) -> bool {
-        let Some(health) = &self.health else { return false };
-        let is_within = |since_us: &u64, span_us: u64| time_us < since_us + span_us;
+    /// Gives a cluster that waits for its operator its full time again.
+    pub(super) fn forgive(&mut self) {
+        self.clocks.entry(Subject::Cluster).or_default().stalled_us = 0;
+    }
+
+    /// The nodes that are impaired now, or were down within `grace_us`.
+    fn impaired(&self, health: &Health, time_us: u64, grace_us: u64) -> BTreeSet<usize> {
         let mut impaired = health.impaired_at(time_us as f64 / 1e6);
-        let was_down = |node: &&usize| {
-            self.down_us
-                .get(node)
-                .is_some_and(|at| is_within(at, us(CATCHING_UP_S * 1e3)))
-        };
-        impaired.extend(members.iter().filter(was_down));
-        impaired.extend(rot.map(|rot| rot.stranded_by(&impaired)).unwrap_or_default());
-        let waiting = self.pending.values().filter(|(_, at)| is_within(at, self.deadline_us));
-        let refusing = self.refused_us.iter().filter(|(_, at)| is_within(at, REFUSAL_US));
-        let mut asked = waiting.map(|(node, _)| node).chain(refusing.map(|(node, _)| node));
-        health.has_majorities(&impaired) && asked.any(|node| members.contains(node) && !impaired.contains(node))
+        let down = self.down_us.iter().filter(|(_, at_us)| time_us < **at_us + grace_us);
+        impaired.extend(down.map(|(node, _)| node));
+        impaired
     }
 }
 
@@ -138,32 +213,134 @@ impl<C: Clients> World<C> {
         Rc::clone(&self.stalls.stalls)
     }
 
+    /// Makes the run a strict one.
+    pub(crate) fn be_strict(&mut self) {
+        self.stalls.is_strict = true;
+    }
+
     /// Called at every sample.
     pub(super) fn look_for_a_stall(&mut self, time_us: u64) {
-        let (monitor, nodes) = (&mut self.stalls, &self.hosts[..self.outside.topology.node_count()]);
-        let down = nodes.iter().filter(|host| !host.is_up(time_us) || host.has_diverged());
-        monitor.down_us.extend(down.map(|host| (host.place(), time_us)));
-        monitor.pending.retain(|_, (node, _)| nodes[*node].is_running());
-        if time_us < monitor.last_commit_us + SAMPLE_US {
-            return;
-        }
         let members = Vec::from_iter(self.members().map(Host::place));
+        self.note_down_nodes(time_us, &members);
+        let (monitor, hosts) = (&mut self.stalls, &self.hosts);
+        monitor.pending.retain(|_, asked| hosts[asked.node].is_running());
+        monitor.refused.retain(|asked| time_us < asked.until_us);
+        let ready = members.iter().map(|node| &hosts[*node]);
+        let ready = Vec::from_iter(ready.filter(|host| monitor.is_strict && host.is_ready(time_us)));
+        for host in ready {
+            monitor.on_progress(Subject::Node(host.id()), time_us);
+        }
+        for (subject, excuse) in self.awaited_progress(time_us, &members) {
+            self.run_clock(time_us, subject, excuse);
+        }
+    }
+
+    /// A node that a call of its program has crashed does not count as down: that is the fault which
+    /// the cluster must get over.
+    fn note_down_nodes(&mut self, time_us: u64, members: &[usize]) {
+        let is_blocked = |from: usize, to: &usize| self.outside.network.drained_us(from, *to) > time_us + BLOCKED_US;
+        let is_down = |host: &&Host| match members.contains(&host.place()) {
+            true if members.iter().any(|to| is_blocked(host.place(), to)) => true,
+            true => !host.is_up(time_us) && !host.has_ended_itself(),
+            false => self.is_given_up(host),
+        };
+        let nodes = self.hosts[..self.outside.topology.node_count()].iter();
+        let down = Vec::from_iter(nodes.filter(is_down).map(|host| (host.place(), time_us)));
+        self.stalls.down_us.extend(down);
+    }
+
+    /// Who should have made progress since the last sample and has not, each with its excuse.
+    fn awaited_progress(&self, time_us: u64, members: &[usize]) -> BTreeMap<Subject, Option<Excuse>> {
+        let (monitor, mut awaited) = (&self.stalls, BTreeMap::new());
+        let Some(health) = &monitor.health else {
+            return awaited;
+        };
+        let is_still = |subject: &Subject| {
+            let clock = monitor.clocks.get(subject);
+            clock.is_none_or(|clock| clock.since_us + SAMPLE_US <= time_us)
+        };
+        let asked_among = |impaired: &BTreeSet<usize>| {
+            let (all, stranded) = (
+                monitor.pending.values().chain(&monitor.refused),
+                self.stranded_by(impaired),
+            );
+            let is_healthy = |node| members.contains(node) && !impaired.contains(node) && !stranded.contains(node);
+            let open = all.filter(|asked| time_us < asked.until_us && is_healthy(&asked.node));
+            BTreeSet::from_iter(open.map(|asked| &asked.groups))
+        };
+        let all_groups = Vec::from_iter(self.outside.topology.groups());
+        let catching_up = monitor.impaired(health, time_us, us(CATCHING_UP_S * 1e3));
+        if is_still(&Subject::Cluster) && !asked_among(&catching_up).is_empty() {
+            awaited.insert(Subject::Cluster, self.excuse_for(&all_groups, health, &catching_up));
+        }
+        let impaired = monitor.impaired(health, time_us, SAMPLE_US);
+        for groups in asked_among(&impaired) {
+            for subject in groups.iter().copied().map(Subject::Group).filter(is_still) {
+                // One transaction without an excuse is enough.
+                let excuse = self.excuse_for(groups, health, &impaired);
+                awaited.insert(
+                    subject,
+                    awaited.get(&subject).map_or(excuse, |other| excuse.min(*other)),
+                );
+            }
+        }
+        let unhealthy = &impaired | &self.stranded_by(&impaired);
+        let healthy = self.members().filter(|host| !unhealthy.contains(&host.place()));
+        for host in healthy.filter(|host| monitor.is_strict && is_still(&Subject::Node(host.id()))) {
+            // A rollback of a bad build waits for the other nodes.
+            let holds = |excuse: &Excuse| *excuse != Excuse::BadBuild || self.has_bad_build(host);
+            let excuse = self.excuse_for(&all_groups, health, &impaired).filter(holds);
+            awaited.insert(Subject::Node(host.id()), excuse);
+        }
+        awaited
+    }
+
+    fn run_clock(&mut self, time_us: u64, subject: Subject, excuse: Option<Excuse>) {
         let monitor = &mut self.stalls;
-        let is_blocked = |from, to| self.outside.network.drained_us(from, to) > time_us + BLOCKED_US;
-        let blocked = members
-            .iter()
-            .filter(|from| members.iter().any(|to| is_blocked(**from, *to)));
-        monitor.down_us.extend(blocked.map(|node| (*node, time_us)));
-        if !monitor.is_commit_due(time_us, &members, self.rot.as_ref()) {
+        let clock = monitor.clocks.entry(subject).or_default();
+        (clock.awaited_at_us, clock.awaited_us) = (time_us, clock.awaited_us + SAMPLE_US);
+        if let Some(excuse) = excuse {
+            let counts = monitor.is_strict && matches!(subject, Subject::Group(_)) && clock.awaited_us >= PAUSE_US;
+            if counts && monitor.used.insert(excuse) {
+                self.count(excuse.name());
+            }
             return;
         }
-        monitor.stalled_us += SAMPLE_US;
-        if monitor.stalled_us == STALL_US {
+        clock.stalled_us += SAMPLE_US;
+        if clock.stalled_us == STALL_US {
             monitor.stalls.borrow_mut().push(Stall {
-                last_commit_us: monitor.last_commit_us,
+                subject,
+                since_us: clock.since_us,
                 noticed_us: time_us,
             });
-            self.count(STALL);
+            self.count(match subject {
+                Subject::Cluster => "stall",
+                Subject::Group(_) => "group-stall",
+                Subject::Node(_) => "never-ready",
+            });
+        }
+    }
+
+    /// Called at every sample. Ends the tail once it has shown what it can, and moves the run's limit
+    /// along with it.
+    pub(super) fn look_for_the_end_of_the_tail(&mut self, time_us: u64) {
+        if self.phase != Phase::Tail || self.is_sickness_young(time_us) {
+            self.stalls.tail_outcomes = 0;
+        }
+        if self.phase != Phase::Tail {
+            return;
+        }
+        self.limit_us += SAMPLE_US;
+        let monitor = &self.stalls;
+        let is_paused = |clock: &Clock| clock.awaited_us >= PAUSE_US && time_us < clock.awaited_at_us + PAUSE_US;
+        let has_progress = monitor.tail_outcomes >= TAIL_OUTCOMES
+            && !monitor.clocks.values().any(is_paused)
+            && !self.is_rolling_back();
+        // The clients may only read, or have come to the end of a timetable.
+        let is_idle = time_us >= self.load_us.max(monitor.asked_us) + STALL_US;
+        let has_verdict = is_idle || monitor.health.is_none() || !monitor.stalls.borrow().is_empty();
+        if has_progress || has_verdict || time_us >= self.load_us + TAIL_MAX_US {
+            self.end_load();
         }
     }
 }

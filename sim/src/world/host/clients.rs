@@ -130,14 +130,22 @@ impl Host {
         let engine = &self.running.as_ref()?.engine;
         let layout = engine.host()?.layout();
         Some(layout.members(match body {
-            RequestBody::Submit { id, thunk, arguments } => {
-                let mut transaction = client::admit(engine.registry(), *id, thunk.clone(), arguments.clone()).ok()?;
-                layout.mark(&mut transaction);
-                Route::of(&transaction, layout.map()).home
-            }
+            RequestBody::Submit { .. } => self.route_of(body)?.home,
             RequestBody::Read { query, .. } => layout.map().sole_owner(query)?,
             RequestBody::Resolve { .. } | RequestBody::Status { .. } | RequestBody::Find { .. } => return None,
         }))
+    }
+
+    /// The route that the declared keys give a submission; `None` without groups.
+    pub(super) fn route_of(&self, body: &RequestBody) -> Option<Route> {
+        let RequestBody::Submit { id, thunk, arguments } = body else {
+            return None;
+        };
+        let engine = &self.running.as_ref()?.engine;
+        let layout = engine.host()?.layout();
+        let mut transaction = client::admit(engine.registry(), *id, thunk.clone(), arguments.clone()).ok()?;
+        layout.mark(&mut transaction);
+        Some(Route::of(&transaction, layout.map()))
     }
 
     /// A client's request has arrived.

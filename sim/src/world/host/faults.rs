@@ -177,6 +177,7 @@ impl Host {
             armed: None,
             paused_until_us: 0,
             is_deadly: false,
+            has_ended_itself: false,
             thunk_factor: 1.0,
             has_new_code: false,
             counted: Counters::default(),
@@ -290,10 +291,6 @@ impl Host {
     pub(in crate::world) fn begin_with(&mut self, registry: Arc<Registry>) {
         self.storage.install(registry);
         self.begin_again();
-    }
-
-    pub(in crate::world) fn has_lost_power(&self) -> bool {
-        self.storage.unsynced().has_lost_power()
     }
 
     /// A record that the node has yet to evaluate.
@@ -438,7 +435,7 @@ impl Host {
                     .in_group(group, |watcher| watcher.on_snapshot(self.id, bound));
             }
         }
-        self.has_new_code = false;
+        (self.has_new_code, self.has_ended_itself) = (false, false);
         self.running = Some(Running::new(engine, gate, stores));
         self.start(time_us, outside);
         true

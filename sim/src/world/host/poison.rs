@@ -82,7 +82,7 @@ impl Host {
         if let Some((running, call)) = self.running.as_ref().zip(outside.poison_call.as_ref()) {
             let found = batches_in(work)
                 .into_iter()
-                .filter_map(|(_, batch)| call.find_in(batch, (self.id(), running.engine.registry()), time_us));
+                .flat_map(|(_, batch)| call.find_in(batch, (self.id(), running.engine.registry()), time_us));
             found.for_each(|(at, is_doomed)| running.stores.worker.doom(at, is_doomed));
         }
         let Some(running) = self.running.as_ref().filter(|_| self.is_deadly) else {

@@ -2,6 +2,7 @@
 //! can be done early.
 
 use plimsoll::handoff::Batch;
+use plimsoll::time::Timestamp;
 
 use super::super::event::{Event, content_of};
 use super::super::outside::Outside;
@@ -56,6 +57,20 @@ impl Host {
         }
         for work in waiting {
             self.work_at(time_us, Task::Work(work), outside);
+        }
+    }
+
+    /// The transaction that blocks the worker.
+    pub(in crate::world) fn held_at(&self) -> Option<Timestamp> {
+        let running = self.running.as_ref().filter(|one| !one.desk.held_up.is_empty())?;
+        running.stores.worker.pipeline().turn()
+    }
+
+    /// Does what a process does that has to end while this transaction is being evaluated.
+    pub(in crate::world) fn give_up(&mut self, record: Timestamp) {
+        if let Some(running) = &self.running {
+            let evaluated = running.engine.node().evaluated();
+            running.stores.worker.pipeline().give_up(record, evaluated);
         }
     }
 

@@ -232,6 +232,7 @@ impl Host {
         };
         drop(general);
         if (self.is_deadly || outside.poison_call.is_some()) && stores.worker.has_ended() {
+            self.has_ended_itself = !self.is_deadly;
             return self.end_and_restart(time_us, outside);
         }
         if let Err(error) = worked {
@@ -261,7 +262,9 @@ impl Host {
                 let report = outside.distorted(self.place, report);
                 self.note_evaluated(&report, outside);
                 if let Some((call, running)) = outside.poison_call.as_ref().zip(self.running.as_ref()) {
-                    call.note_skip(|record| plimsoll_core::internal::builds::is_skipped(running.engine.node(), record));
+                    call.note_skips(|record| {
+                        plimsoll_core::internal::builds::is_skipped(running.engine.node(), record)
+                    });
                 }
                 let cost_ns = match &report {
                     Report::News { news, .. } => match &news[..] {

@@ -28,9 +28,6 @@ const WAITS_MIN: u32 = 2;
 /// After so many, any source is given up.
 const WAITS_MAX: u32 = 16;
 
-/// For how long after that the node may turn to a snapshot.
-const PAUSE: Duration = Duration::from_secs(3);
-
 #[derive(Debug, Default)]
 pub(crate) struct CatchUp {
     replays: BTreeMap<GroupId, Replay>,
@@ -42,7 +39,9 @@ struct Replay {
     /// The node that has sent the last snapshot, and so keeps the log behind it.
     donor: Option<NodeId>,
     attempt: Option<Attempt>,
-    paused_until: Monotonic,
+    /// No log has served the records up to here. The node may turn to a snapshot for them, however
+    /// long it takes to ask again.
+    given_up: Hlc,
 }
 
 #[derive(Debug)]
@@ -92,7 +91,7 @@ impl Replay {
             self.attempt = Some(Attempt::new(gone.0, gone, now));
             return None;
         }
-        self.paused_until = now.plus(PAUSE);
+        self.given_up = gone.1.through;
         Some(gone.1)
     }
 
@@ -172,7 +171,7 @@ impl CatchUp {
             .iter()
             .any(|(fetch, _)| fetch.after < gone.through);
         let replay = self.replays.entry(group).or_default();
-        if lacks_them && now >= replay.paused_until && replay.attempt.is_none() {
+        if lacks_them && node.evaluated() >= replay.given_up && replay.attempt.is_none() {
             replay.attempt = Some(Attempt::new(replay.donor.unwrap_or(from), (from, gone.clone()), now));
         }
         replay.is_under_way()
@@ -210,7 +209,7 @@ impl CatchUp {
             if is_done && attempt.took.is_some() {
                 tracing::info!(node = %cx.id(), %group, from = %source, "caught up from a peer's log");
                 replay.attempt = None;
-            } else if is_done && replay.donor == Some(source) && source != attempt.gone.0 {
+            } else if is_done && replay.donor == Some(source) && source != attempt.gone.0 && !has_left() {
                 // The donor has the rest in memory, and is asked for it in its turn.
                 replay.attempt = None;
             } else if stalled >= wait * attempt.took.map_or(WAITS_MIN, |_| WAITS_MAX) {

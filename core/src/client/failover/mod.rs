@@ -27,6 +27,7 @@ mod tests;
 use std::time::Duration;
 
 pub use race::{Failure, Kind, Miss, Next, Question, Race};
+pub(super) use router::CLEARLY_NEARER;
 pub use router::{Reach, Router};
 
 use crate::protocol::Refusal;

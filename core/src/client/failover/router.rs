@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use crate::id::NodeId;
 use crate::time::Monotonic;
 
-/// How often to try the first replica while another one is asked first.
+/// How often to try the nearest replica while another one is asked first.
 const PROBE_EVERY: Duration = Duration::from_secs(5);
 
 /// The least time that a call waits for an answer before it also asks another replica. A shorter
@@ -37,6 +37,10 @@ pub(super) const ROUND: usize = 512;
 /// A node counts as equally near if its round trip is at most this much longer.
 const NEAR: Duration = Duration::from_millis(1);
 
+/// A node is preferred to those before it in the handle's list if its round trip is shorter by this
+/// much. Less could be noise.
+pub(crate) const CLEARLY_NEARER: Duration = Duration::from_millis(5);
+
 /// Places in the order in which they are asked.
 pub(super) type Order = SmallVec<[usize; 5]>;
 
@@ -46,7 +50,7 @@ pub enum Reach {
     /// All are in this process. They take turns at being first, and a delay is no reason to ask
     /// another one.
     InProcess,
-    /// The first is the nearest, and one that answers stays first.
+    /// The first is asked first unless another is clearly nearer, and one that answers stays first.
     Network,
 }
 
@@ -65,9 +69,11 @@ pub(super) enum Pace {
 pub struct Router {
     reach: Reach,
     routes: Vec<Route>,
+    /// All places, from near to far.
+    by_distance: Order,
     /// The place to ask first.
     first: usize,
-    /// When to try place 0 again, if another one is asked first.
+    /// When to try the nearest place again, if another one is asked first.
     probe_at: Monotonic,
     /// The silent nodes by witness. A witness that names none is not in the map.
     words: BTreeMap<NodeId, Vec<NodeId>>,
@@ -83,6 +89,8 @@ struct Route {
     calls: usize,
     /// The shortest round trip, while there is a connection. The present one grows with the load.
     round_trip: Option<Duration>,
+    /// The last one that was known, by which a node keeps its rank while it is away.
+    distance: Option<Duration>,
     /// Until when other nodes with the same data are preferred, because a call has passed it over.
     avoided_until: Monotonic,
 }
@@ -93,6 +101,7 @@ impl Router {
         let mut router = Self {
             reach,
             routes: Vec::new(),
+            by_distance: Order::new(),
             first: 0,
             probe_at: Monotonic(0),
             words: BTreeMap::new(),
@@ -107,10 +116,12 @@ impl Router {
     /// Adds a replica at the next place.
     pub fn add(&mut self, node: NodeId) {
         let (calls, round_trip) = (0, None);
+        self.by_distance.push(self.routes.len());
         self.routes.push(Route {
             node,
             calls,
             round_trip,
+            distance: None,
             avoided_until: Monotonic(0),
         });
     }
@@ -118,7 +129,39 @@ impl Router {
     /// Notes the shortest round trip to a node; `None` if there is no connection.
     pub fn set_round_trip(&mut self, node: NodeId, round_trip: Option<Duration>) {
         let routes = self.routes.iter_mut().filter(|route| route.node == node);
-        routes.for_each(|route| route.round_trip = round_trip);
+        routes.for_each(|route| (route.round_trip, route.distance) = (round_trip, round_trip.or(route.distance)));
+        if self.reach == Reach::Network {
+            self.rank();
+        }
+    }
+
+    /// Puts the clearly nearer nodes first. The others keep their order, also those at an unknown
+    /// distance.
+    fn rank(&mut self) {
+        let (nearest, mut left) = (self.nearest(), Order::from_iter(0..self.routes.len()));
+        self.by_distance.clear();
+        while !left.is_empty() {
+            let least = left.iter().filter_map(|place| self.routes[*place].distance).min();
+            let is_near = |place: &usize| {
+                let distances = self.routes[*place].distance.zip(least);
+                distances.is_none_or(|(own, least)| own < least + CLEARLY_NEARER)
+            };
+            let next = left.iter().position(is_near).expect("the nearest is near");
+            self.by_distance.push(left.remove(next));
+        }
+        if nearest != self.nearest() {
+            self.first = self.nearest();
+        }
+    }
+
+    fn nearest(&self) -> usize {
+        self.by_distance[0]
+    }
+
+    /// How many places are nearer.
+    fn rank_of(&self, place: usize) -> usize {
+        let rank = self.by_distance.iter().position(|other| *other == place);
+        rank.unwrap_or(place % self.routes.len())
     }
 
     /// Notes which nodes `witness` says are silent, in place of what it said before. For a witness
@@ -127,13 +170,13 @@ impl Router {
     ///
     /// Silent nodes are asked last. None is left out, because a suspicion may be wrong or old.
     pub fn on_word(&mut self, witness: NodeId, silent: &[NodeId]) -> bool {
-        let was_suspect = self.is_suspect(0);
+        let was_suspect = self.is_suspect(self.nearest());
         let before = match silent {
             [] => self.words.remove(&witness),
             _ => self.words.insert(witness, silent.to_vec()),
         };
-        if was_suspect && !self.is_suspect(0) {
-            self.first = 0;
+        if was_suspect && !self.is_suspect(self.nearest()) {
+            self.first = self.nearest();
         }
         before.unwrap_or_default() != silent
     }
@@ -151,23 +194,24 @@ impl Router {
         match self.reach {
             Reach::InProcess => self.first = (first + 1) % self.routes.len(),
             // The nearest replica may be back.
-            Reach::Network if first != 0 && self.probe_at <= now => {
+            Reach::Network if first != self.nearest() && self.probe_at <= now => {
                 self.probe_at = now.plus(PROBE_EVERY);
-                return 0;
+                return self.nearest();
             }
             Reach::Network => {}
         }
         first
     }
 
-    /// All places from `turn` on and round again. Those of silent nodes come last.
+    /// All places from `turn` on to the farthest, and round again. Those of silent nodes come last.
     pub fn order_from(&self, turn: usize) -> Vec<usize> {
         self.rotated(turn).into_vec()
     }
 
     fn rotated(&self, turn: usize) -> Order {
         let (count, mut order) = (self.routes.len(), Order::new());
-        (turn..turn + count).for_each(|turn| order.push(turn % count));
+        let first = self.rank_of(turn);
+        (first..first + count).for_each(|rank| order.push(self.by_distance[rank % count]));
         if !self.words.is_empty() {
             order.sort_by_key(|place| self.is_suspect(*place));
         }
@@ -216,7 +260,8 @@ impl Router {
     fn relief(&self, turn: usize) -> Option<usize> {
         let rounds = |place: &usize| self.routes[*place].calls / ROUND;
         // Those before the turn were passed over.
-        let mut heard = (turn..self.routes.len()).filter(|place| !self.is_suspect(*place));
+        let later = self.by_distance[self.rank_of(turn)..].iter().copied();
+        let mut heard = later.filter(|place| !self.is_suspect(*place));
         let first = heard.next().filter(|first| rounds(first) > 0)?;
         let farthest = self.routes[first].round_trip? + NEAR;
         let near = heard.filter(|place| self.routes[*place].round_trip.is_some_and(|trip| trip <= farthest));
@@ -256,8 +301,8 @@ impl Router {
                 !silent.is_empty()
             });
         }
-        if place == 0 && self.reach == Reach::Network {
-            self.first = 0;
+        if self.reach == Reach::Network && place == self.nearest() {
+            self.first = place;
         }
         if let Some(usual) = pace.map(|pace| &mut self.usual[pace as usize]) {
             *usual = Some(usual.map_or(took, |usual| (7 * usual + took) / 8));
@@ -269,7 +314,7 @@ impl Router {
         self.routes[place].avoided_until = now.plus(PROBE_EVERY);
         // Only the first call that passes it over moves the turn.
         if self.reach == Reach::Network && self.first == place {
-            self.first = (place + 1) % self.routes.len();
+            self.first = self.by_distance[(self.rank_of(place) + 1) % self.routes.len()];
             self.probe_at = now.plus(PROBE_EVERY);
         }
     }

@@ -229,3 +229,27 @@ fn a_transaction_goes_to_a_near_member_of_its_home_and_leaves_a_slow_one_only_fo
     router.on_word(nodes[0], &nodes[3..]);
     assert_eq!(router.order_for(&nodes[1..], now)[..], [2, 0, 1, 3]);
 }
+
+#[test]
+fn the_clearly_nearest_node_is_asked_first_and_after_a_failure_the_next_nearest() {
+    let mut router = Router::new(Reach::Network, NODES);
+    let mut order_with = |round_trips_ms: [Option<u64>; 3]| {
+        for (node, round_trip) in NODES.into_iter().zip(round_trips_ms) {
+            router.set_round_trip(node, round_trip.map(Duration::from_millis));
+        }
+        router.order(ms(0))
+    };
+    assert_eq!(order_with([None, Some(200), Some(1)]), [0, 2, 1]);
+    assert_eq!(
+        order_with([Some(5), Some(3), Some(1)]),
+        [0, 1, 2],
+        "none is clearly nearer"
+    );
+    assert_eq!(order_with([Some(200), Some(150), Some(1)]), [2, 1, 0]);
+    assert_eq!(order_with([None, Some(150), Some(1)]), [2, 1, 0], "it is still far");
+    router.pass_over(2, ms(0));
+    assert_eq!(router.order(ms(1)), [1, 0, 2]);
+    assert_eq!(router.order(ms(5_000)), [2, 1, 0]);
+    router.on_result(2, None, Duration::ZERO);
+    assert_eq!(router.order(ms(5_001)), [2, 1, 0]);
+}

@@ -123,7 +123,7 @@ fn a_witness_that_is_silent_or_another_node_or_in_another_view_fails_the_attempt
 }
 
 #[test]
-fn a_near_witness_that_missed_one_testimony_is_asked_again_although_a_distant_one_answers() {
+fn a_witness_that_missed_one_testimony_gives_way_to_an_equally_near_one_for_a_while() {
     let witnesses = &mut Witnesses::default();
     witnesses.on_answer(node(2), None);
     for (after, second) in [(Duration::ZERO, 3), (AVOIDED_FOR / 2, 3), (AVOIDED_FOR, 2)] {
@@ -226,4 +226,17 @@ fn equally_near_nodes_are_asked_in_the_order_of_calls_and_unconnected_ones_last(
         Witnesses::default().begin_attempt(0, others, START),
         Some(vec![node(3), node(2)])
     );
+}
+
+#[test]
+fn a_late_witness_is_not_replaced_by_a_farther_one() {
+    let candidate = |(number, ms)| Candidate {
+        node: node(number),
+        round_trip: Some(Duration::from_millis(ms)),
+        rank: None,
+    };
+    let mut witnesses = Witnesses::default();
+    witnesses.on_answer(node(2), None);
+    let others = || [(1, 0), (2, 70), (3, 150)].map(candidate).to_vec();
+    assert_eq!(witnesses.begin_attempt(0, others, START), Some(vec![node(1), node(2)]));
 }

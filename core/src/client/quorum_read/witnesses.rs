@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::client::failover::CLEARLY_NEARER;
 use crate::id::NodeId;
 use crate::time::Monotonic;
 
@@ -11,8 +12,7 @@ pub(super) const ATTEMPTS_MAX: usize = 4;
 /// Under constant writes nearly every attempt fails, so at most one read in so many makes one.
 pub(super) const BACKOFF_MAX: u32 = 256;
 
-/// How long a node is avoided after a useless answer. Without an end, one missed testimony would
-/// make every later read wait for a more distant node, which can take longer than a promise.
+/// How long an equally near node is preferred to one that has given a useless answer.
 pub(super) const AVOIDED_FOR: Duration = Duration::from_secs(5);
 
 /// The majority of three nodes, which is assumed until a testimony names the real one.
@@ -66,13 +66,22 @@ impl Witnesses {
         self.retry_unhelpful(now);
         let chosen = self.chosen.get_or_insert_with(|| {
             let mut candidates = others();
+            let needed = self.quorum.unwrap_or(QUORUM_ASSUMED).saturating_sub(local);
+            let distance = |candidate: &Candidate| candidate.round_trip.unwrap_or(Duration::MAX);
+            // A witness beyond the nearest majority can take longer than a promise.
+            let reach = |far: &Duration| candidates.iter().filter(|one| distance(one) <= *far).count() >= needed;
+            let farthest = candidates.iter().map(distance).filter(reach).min();
+            let limit = farthest.unwrap_or(Duration::MAX).saturating_add(CLEARLY_NEARER);
             candidates.sort_by_key(|candidate| {
                 let failed = self.unhelpful.iter().position(|node| *node == candidate.node);
                 // Differences below a millisecond are noise.
-                let distance = candidate.round_trip.unwrap_or(Duration::MAX).as_millis();
-                (failed, distance, candidate.rank)
+                (
+                    distance(candidate) > limit,
+                    failed,
+                    distance(candidate).as_millis(),
+                    candidate.rank,
+                )
             });
-            let needed = self.quorum.unwrap_or(QUORUM_ASSUMED).saturating_sub(local);
             candidates.iter().take(needed).map(|candidate| candidate.node).collect()
         });
         Some(chosen.clone())

@@ -1,20 +1,30 @@
-//! The least commit latency that the delays allow, for each node. See
+//! What the delays alone make of a node's commit latency: no tick, disk, processor or clock error. See
 //! `docs/internals/protocol.md#committing-a-transaction`.
 //!
-//! It includes only delays: no tick, disk, processor or clock error. A measured latency above it
-//! shows the cost of those.
+//! The *limit* is the round trip to the nearest majority. The *bound* also has the wait for every
+//! other coordinator's promise, which their leads mostly hide.
 
 use plimsoll::id::GroupId;
 use plimsoll::quorum::majority;
 
 use crate::topology::Topology;
 
-/// The commit latency at a front, in milliseconds, of a transaction over all groups.
+/// The bound at a front, in milliseconds, of a transaction over all groups.
 pub fn commit_ms(topology: &Topology, node: usize) -> f64 {
     topology
         .groups()
         .map(|group| group_ms(topology, group, node))
         .fold(0.0, f64::max)
+}
+
+/// The round trip from a front to the nearest majority of each group. No commit over all groups can
+/// be sooner.
+pub(crate) fn limit_ms(topology: &Topology, node: usize) -> f64 {
+    let of_group = |group| {
+        let members = topology.nodes_of(group);
+        seen_ms(topology, (&members, majority(members.len())), node, node)
+    };
+    topology.groups().map(of_group).fold(0.0, f64::max)
 }
 
 /// How long until a front knows that its record is final in a group, when all fronts coordinate.

@@ -84,6 +84,12 @@ impl Options {
     }
 }
 
+/// The round trip from each region of a valid scenario to its nearest majority, in milliseconds.
+pub fn limits_ms(scenario: &Scenario) -> BTreeMap<String, f64> {
+    let by_region = |topology| crate::run::by_region(&topology, crate::bound::limit_ms);
+    BTreeMap::from_iter(scenario.check().map(by_region).unwrap_or_default())
+}
+
 /// Makes the cluster one that began at this level.
 pub fn begin_at<C: Clients>(world: &mut World<C>, level: Level) {
     world.begin_at(level);

@@ -141,6 +141,10 @@ pub trait Clients {
     /// Whether no call is open and nothing more will be sent.
     fn is_idle(&self) -> bool;
 
+    /// The load is to go on with a few clients, so that a backlog can clear.
+    #[doc(hidden)]
+    fn lighten(&mut self) {}
+
     /// The load phase is over: send nothing new, finish open calls, and then make the final reads.
     /// The clients act on this at their next wake or answer. So a client with a final read to make
     /// must have asked for a wake.

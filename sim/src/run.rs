@@ -151,7 +151,7 @@ pub(crate) fn run_with(
         wall_seconds,
         events: outcome.events,
         busiest: busy::busiest(&outcome, &scenario.world),
-        regions: bounds(&topology),
+        regions: by_region(&topology, commit_ms),
         spans: spans::spans(&scenario.world, &topology, &recorder.history),
         faults: faults(scenario, &outcome),
     };
@@ -336,9 +336,9 @@ fn micros(millis: f64) -> u64 {
     (millis * 1e3).round() as u64
 }
 
-/// Each region with the least commit latency that the delays allow its nodes: the value of its
-/// slowest node. A region without a node has that of the nearest one with nodes, and the way there.
-fn bounds(topology: &Topology) -> Vec<(String, f64)> {
+/// Each region with the latency of its slowest node. A region without a node has that of the nearest
+/// one with nodes, and the way there.
+pub(crate) fn by_region(topology: &Topology, commit_ms: fn(&Topology, usize) -> f64) -> Vec<(String, f64)> {
     let regions = topology.regions().iter().enumerate();
     let bound = |region| {
         let mut nearest = topology.nearest_regions(region).into_iter();

@@ -27,6 +27,7 @@ mod pages;
 mod partitions;
 mod planted;
 mod reads;
+mod regions;
 mod shortages;
 mod stalls;
 mod tables;

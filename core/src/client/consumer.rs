@@ -15,7 +15,7 @@ use crate::limits::FEED_BATCH_ROWS_MAX;
 use crate::query::{PageEnd, Query, ReadMode, Scan};
 use crate::table::feed::{MarkParts, SinkHistory};
 use crate::table::{FeedMark, range_of};
-use crate::time::Hlc;
+use crate::time::{Hlc, Timestamp};
 
 /// A consumer without changes shows so often that it is still there.
 const RENEW_AFTER: Duration = Duration::from_secs(3_600);
@@ -72,6 +72,8 @@ impl RawBatch {
 #[derive(Debug)]
 enum Asked {
     Look,
+    /// The same at a snapshot that covers the last acknowledgement, and may lack later changes.
+    Glance,
     Copy(FeedState),
     /// The rows of these markers, each with the progress that delivering it makes.
     Rows(FeedState, Vec<(Key, Progress)>),
@@ -98,6 +100,8 @@ pub struct Consumer {
     known: Option<FeedState>,
     /// The batch that was acknowledged when this consumer found its own mark outdated.
     rival: Option<BatchId>,
+    /// The acknowledgement that has just taken effect.
+    acknowledged_at: Option<Timestamp>,
     asked: Asked,
 }
 
@@ -113,6 +117,7 @@ impl Consumer {
             sink: SinkHistory::default(),
             known: None,
             rival: None,
+            acknowledged_at: None,
             asked: Asked::Look,
         }
     }
@@ -155,8 +160,18 @@ impl Consumer {
             let closed = (progress.group..=groups).map(|group| rest(progress, group, self.limit_in(group)));
             query.ranges = closed.chain((1..=groups).map(|group| rest(open, group, 1))).collect();
         }
-        self.asked = Asked::Look;
-        Step::Read(ReadMode::Strict, query)
+        let mode;
+        (self.asked, mode) = match self.acknowledged_at.take() {
+            Some(at) => (Asked::Glance, ReadMode::After(at)),
+            None => (Asked::Look, ReadMode::Strict),
+        };
+        Step::Read(mode, query)
+    }
+
+    /// Notes when an acknowledgement has taken effect. The next batch can be read there, which
+    /// saves the round trip of a strict read.
+    pub fn on_acknowledged(&mut self, at: Timestamp) {
+        self.acknowledged_at = Some(at);
     }
 
     /// Later groups count only if the first has few markers left, so they read fewer.
@@ -184,6 +199,12 @@ impl Consumer {
             Step::Deliver(RawBatch { rows, mark })
         };
         match std::mem::replace(&mut self.asked, Asked::Look) {
+            Asked::Glance if end == Some(PageEnd::default()) => self.look(),
+            // Only a strict read shows that there is nothing more.
+            Asked::Glance => match self.on_look((at, &found, end.as_ref()), now) {
+                Step::Idle | Step::CatchUp(_) => self.look(),
+                step => step,
+            },
             // A replica had no room for the answer.
             _ if end == Some(PageEnd::default()) => Step::Idle,
             Asked::Look => self.on_look((at, &found, end.as_ref()), now),

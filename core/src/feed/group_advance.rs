@@ -2,8 +2,8 @@
 //!
 //! A record in several groups that is issued just as one of them dies can be neither decided nor
 //! flushed in the others, which stop once their memory is full. So the first group decides alone,
-//! and the consumer then passes the new state on. It reads no batch until every group has that state,
-//! so none is ever more than one round behind.
+//! and the consumer then passes the new state on. It reads no batch until every group has that
+//! state, so none is ever more than one round behind.
 
 use std::time::Duration;
 

@@ -96,8 +96,8 @@ pub(crate) enum TrackerOrder {
     Begin(Tracker),
     /// It does not revive one that has lapsed.
     Renew(Tracker),
-    /// Whichever of these leads to this state, unless the group has a later one. Only the executor can
-    /// tell, because no thunk sees its tracker.
+    /// Whichever of these leads to this state, unless the group has a later one. Only the executor
+    /// can tell, because no thunk sees its tracker.
     Follow(Tracker),
 }
 

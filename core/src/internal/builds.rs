@@ -87,6 +87,11 @@ pub fn handed_out(node: &Node) -> impl Iterator<Item = (Timestamp, &Transaction)
     node.handed_out()
 }
 
+/// By how much the timestamps of this node of the root group lie ahead of the time.
+pub fn standing_lead(root: &Node) -> std::time::Duration {
+    root.standing_lead()
+}
+
 /// Whether this node of the root group knows a decree that skips the record.
 pub fn is_skipped(root: &Node, record: Timestamp) -> bool {
     root.skips(Hlc::ZERO).any(|(skipped, _)| skipped == record)

@@ -43,6 +43,8 @@ struct Asked {
 #[derive(Clone, Copy, Debug, Hash)]
 struct Pace {
     attempts: u32,
+    /// How often the wait has doubled in this epoch.
+    doublings: u32,
     again_at: Monotonic,
 }
 
@@ -55,9 +57,14 @@ impl Pace {
             return None;
         }
         let attempt = self.attempts;
-        self.attempts += 1;
-        self.again_at = now.plus(patience * (1 << attempt.min(DOUBLINGS_MAX)));
+        self.again_at = now.plus(patience * (1 << self.doublings));
+        (self.attempts, self.doublings) = (attempt + 1, DOUBLINGS_MAX.min(self.doublings + 1));
         Some(attempt)
+    }
+
+    /// An attempt that the end of an epoch has cut short is no sign of overload.
+    fn start_over(&mut self, now: Monotonic) {
+        (self.doublings, self.again_at) = (0, now);
     }
 }
 
@@ -88,6 +95,7 @@ impl Forwarding {
         let forwarded = Forwarded {
             pace: Pace {
                 attempts: 0,
+                doublings: 0,
                 again_at: now,
             },
             record: None,
@@ -100,6 +108,7 @@ impl Forwarding {
     pub(crate) fn read(&mut self, request: RequestId, query: Query, now: Monotonic) {
         let pace = Pace {
             attempts: 0,
+            doublings: 0,
             again_at: now,
         };
         self.reads.insert(request, Asked { query, pace });
@@ -150,9 +159,9 @@ impl Forwarding {
     pub(crate) fn start_over(&mut self, now: Monotonic) {
         for forwarded in self.transactions.values_mut() {
             forwarded.record = None;
-            forwarded.pace.again_at = now;
+            forwarded.pace.start_over(now);
         }
-        self.reads.values_mut().for_each(|asked| asked.pace.again_at = now);
+        self.reads.values_mut().for_each(|asked| asked.pace.start_over(now));
     }
 
     /// Returns the requests that are due now. `patience` is how long a first attempt may take.
@@ -194,5 +203,24 @@ impl Forwarding {
     pub(crate) fn take_reads(&mut self) -> impl Iterator<Item = (RequestId, Query)> {
         let reads = std::mem::take(&mut self.reads).into_iter();
         reads.map(|(request, asked)| (request, asked.query))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_short_epochs_do_not_lengthen_the_wait_for_the_next_attempt() {
+        let (mut forwarding, now, patience) = (Forwarding::default(), Monotonic(0), Duration::from_secs(1));
+        forwarding.read(RequestId(1), Query::default(), now);
+        for _ in 0..8 {
+            forwarding.start_over(now);
+            assert_eq!(forwarding.take_due(now, patience).len(), 1);
+        }
+        let again_at = forwarding.wake_at();
+        assert_eq!(again_at, now.plus(patience));
+        forwarding.take_due(again_at, patience);
+        assert_eq!(forwarding.wake_at(), again_at.plus(2 * patience));
     }
 }

@@ -54,6 +54,7 @@ mod change;
 pub mod hello;
 pub mod host;
 pub mod invariants;
+mod lead;
 pub mod message;
 pub mod node;
 mod node_map;

@@ -261,6 +261,11 @@ impl Stream {
         }
     }
 
+    /// How far the coordinator has said that its last promise lies ahead of its clock.
+    pub(crate) fn ahead(&self) -> std::time::Duration {
+        std::time::Duration::from_millis(self.ahead_ms.into())
+    }
+
     /// Adds a promise of this node that lies `ahead_ms` ahead of the clock.
     pub(crate) fn promise(&mut self, upto: Hlc, ahead_ms: u32, mark: SyncMark) {
         self.extend(&[], upto, mark);

@@ -27,7 +27,8 @@ const SLOW_BYTES_PER_US: u64 = 2;
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Transfer {
     pending: Option<Pending>,
-    /// Whether the stored rows are damaged, so that even a snapshot at the replica's own bound helps.
+    /// Whether the stored rows are damaged, so that even a snapshot at the replica's own bound
+    /// helps.
     replaces_damage: bool,
 }
 

@@ -143,12 +143,12 @@ impl Watermark {
     }
 
     /// How far each coordinator is behind the middle one, in what a majority holds of its stream.
-    /// Coordinators that have resigned, or have promised ahead of the time, are left out.
-    pub(crate) fn behind(&self, wall: WallTime) -> Vec<(NodeId, Duration)> {
+    /// Their standing leads do not count. Those that have resigned or are parked are left out.
+    pub(crate) fn behind(&self, wall: WallTime, lead_of: impl Fn(NodeId) -> Duration) -> Vec<(NodeId, Duration)> {
         let time = Hlc::from_unix_millis(wall.unix_millis());
         let coordinators = self.membership.coordinators.iter();
         let mut stable: Vec<(u64, NodeId)> = coordinators
-            .map(|coordinator| (self.stable(*coordinator), *coordinator))
+            .map(|coordinator| (self.stable(*coordinator).minus(lead_of(*coordinator)), *coordinator))
             .filter(|(position, _)| *position <= time)
             .map(|(position, coordinator)| (position.unix_millis(), coordinator))
             .collect();

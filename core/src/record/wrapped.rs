@@ -59,6 +59,10 @@ pub(crate) enum Keys {
     },
     /// The same as [`Keys::Discovered`], if this run of a job is due.
     DiscoveredRun(Footprint, Run),
+    /// The same as [`Keys::Scheduled`] for a built-in job, but with the arguments that the job has
+    /// by then. If there is a further batch, the job keeps its id and is due at this time. So the
+    /// run of that batch can be submitted before this one has ended.
+    Batch(Run, Hlc),
 }
 
 impl Keys {
@@ -83,7 +87,7 @@ impl Keys {
     /// The run of a job that must be due.
     pub(crate) fn run(&self) -> Option<Run> {
         match *self {
-            Self::Scheduled(run) | Self::DiscoveredRun(_, run) => Some(run),
+            Self::Scheduled(run) | Self::DiscoveredRun(_, run) | Self::Batch(run, _) => Some(run),
             Self::InGroup { run, .. } => run,
             _ => None,
         }

@@ -8,7 +8,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::catalog::{self, TableState};
-use super::maintenance::BACKDATED;
 use super::schema::Schema;
 use super::walk::UNLINKED;
 use super::writing::owner_of;
@@ -16,9 +15,9 @@ use super::{Indexing, Table, TableKey, name_in, range_of};
 use crate::codec::{self, Annexed};
 use crate::key::{Key, KeyRange, Value};
 use crate::limits::{DELETION_BATCH_COST, DELETION_BATCH_ROWS_MAX};
-use crate::thunk::job::OWN_PREFIX;
+use crate::thunk::job::{BACKDATED, OWN_PREFIX};
 use crate::thunk::{Direction, Evaluation, Portion, Thunk};
-use crate::transaction::Abort;
+use crate::transaction::{Abort, ThunkId};
 
 /// How much of its range a batch reads. With one more row of a megabyte, that is still well below
 /// what a group may send to another.
@@ -135,9 +134,12 @@ impl Thunk for DeleteLater {
 
 impl DeleteLater {
     fn schedule(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
-        evaluation
-            .schedule(evaluation.now().hlc.minus(BACKDATED), self)
-            .map(drop)
+        match evaluation.next_batch() {
+            Some(next) => evaluation.schedule_as(next.id, next.due, (ThunkId::of::<Self>(), self)),
+            None => evaluation
+                .schedule(evaluation.now().hlc.minus(BACKDATED), self)
+                .map(drop),
+        }
     }
 
     /// The name of the table or index in which the range lies.

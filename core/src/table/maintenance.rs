@@ -22,6 +22,7 @@ use super::writing::{link, owner_of};
 use super::{KeyType, Taken, name_in, range_of};
 use crate::codec::{self, Annexed, decode_value, is_same_row};
 use crate::key::{Key, KeyRange, Value};
+use crate::thunk::job::BACKDATED;
 use crate::thunk::{Direction, Evaluation, Maintenance, Portion};
 use crate::transaction::{Abort, ThunkId};
 
@@ -42,9 +43,6 @@ const FILLED_AT_ONCE: Portion = Portion {
 
 /// The time between two batches at level 3. From level 4 on the driver alone paces them.
 const PAUSE: Duration = Duration::from_millis(10);
-
-/// After a restart timestamps lead the clock for some seconds, which a batch must not wait out.
-pub(super) const BACKDATED: Duration = Duration::from_secs(5);
 
 /// How many problems are named.
 const PROBLEMS_MAX: usize = 10;
@@ -118,7 +116,7 @@ impl Definition {
         }
         let (job, now) = (catalog::job_of(self.name), evaluation.now().hlc);
         let next = if entry.schema.is_some() {
-            now.minus(BACKDATED)
+            evaluation.next_batch().map_or(now.minus(BACKDATED), |next| next.due)
         } else {
             now.plus(PAUSE)
         };

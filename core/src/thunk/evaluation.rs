@@ -95,6 +95,7 @@ impl<'a> Evaluation<'a> {
             rules: Rules::Bare,
             cost: 0,
             run: None,
+            next_batch: None,
             is_marked: super::build::Build::of(transaction).is_some(),
         };
         Self::of(

@@ -4,7 +4,7 @@ use super::job::Run;
 use crate::id::TransactionId;
 use crate::key::Value;
 use crate::record::{Header, Rules};
-use crate::time::Timestamp;
+use crate::time::{Hlc, Timestamp};
 use crate::transaction::ThunkId;
 
 /// One evaluation of a thunk, whatever record it came in.
@@ -18,6 +18,8 @@ pub(super) struct Invocation<'a> {
     pub(super) cost: u64,
     /// The run of a job that this is.
     pub(super) run: Option<Run>,
+    /// When the batch after this one is due, if this is a [chained](super::Keys::Batch) one.
+    pub(super) next_batch: Option<Hlc>,
     /// Whether its record names a build.
     pub(super) is_marked: bool,
     /// See [`Header::tentative`].
@@ -37,6 +39,7 @@ impl<'a> Invocation<'a> {
             rules: call.rules(),
             cost: 0,
             run: call.run(),
+            next_batch: None,
             is_marked: header.build().is_some(),
             is_tentative: header.is_tentative,
         }

@@ -59,6 +59,9 @@ const SHARDED: [&str; 8] = [
 /// byte or with the shard, so groups can keep its rows together.
 const SHARDS: u8 = 64;
 
+/// After a restart timestamps lead the clock for some seconds, which a batch must not wait out.
+pub(crate) const BACKDATED: Duration = Duration::from_secs(5);
+
 /// How much of the queue of expiries one transaction collects.
 const COLLECTED_AT_ONCE: Portion = Portion {
     entries: 1_024,

@@ -83,6 +83,12 @@ impl Level {
     /// Transactions of a feed's consumer that involve one group each.
     pub(crate) const FEEDS_BY_GROUP: Self = Self(6);
 
+    /// Coordinators have standing leads.
+    pub(crate) const LEADS: Self = Self(6);
+
+    /// Runs that take the next batch of a built-in job, so that several can be under way.
+    pub(crate) const CHAINED_BATCHES: Self = Self(6);
+
     /// The name of the thunk that raises a cluster's level.
     #[doc(hidden)]
     pub const THUNK: &'static str = "plimsoll.level";

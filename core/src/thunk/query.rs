@@ -116,6 +116,7 @@ impl<O> Queried<O> {
             rules,
             cost: 0,
             run: None,
+            next_batch: None,
             is_marked: true,
             is_tentative: false,
         };

@@ -571,7 +571,10 @@ impl Registry {
         let _timer = code.meter.as_deref().and_then(Meter::start);
         run_once(invocation, access, view, &|evaluation| {
             evaluation.shared_indexes.clone_from(&self.shared_indexes);
-            code.evaluate(invocation.arguments, evaluation)
+            match invocation.next_batch.zip(invocation.run) {
+                Some((next, run)) => code.evaluate(&evaluation.begin_batch(run, invocation.thunk, next)?, evaluation),
+                None => code.evaluate(invocation.arguments, evaluation),
+            }
         })
     }
 
@@ -657,7 +660,7 @@ fn run_once(
     let _unrevised = (invocation.rules < Rules::Level5).then(codec::unrevised);
     let mut evaluation = Evaluation::of(invocation, access, Metered::new(view, invocation.cost));
     let evaluate = || {
-        if let Some(run) = invocation.run {
+        if let (Some(run), None) = (invocation.run, invocation.next_batch) {
             evaluation.begin_run(run, invocation.thunk, invocation.arguments)?;
         }
         run(&mut evaluation)

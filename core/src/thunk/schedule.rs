@@ -155,6 +155,15 @@ impl Evaluation<'_> {
         self.replace_job(run.id, &job, job.after(self.now().hlc))
     }
 
+    /// Begins a [chained](super::Keys::Batch) run, and returns the arguments of its batch.
+    #[cold]
+    pub(super) fn begin_batch(&mut self, run: Run, thunk: &ThunkId, next: Hlc) -> Result<Value, Abort> {
+        let arguments = self.job(run.id)?.map(|job| job.arguments).unwrap_or_default();
+        self.begin_run(run, thunk, &arguments)?;
+        self.chain_batch(next);
+        Ok(arguments)
+    }
+
     /// The job with this id. A value of another type, which only a raw write can leave, is no job.
     fn job(&mut self, id: JobId) -> Result<Option<Job>, Abort> {
         let stored = self.get(&id.job_key())?;

@@ -52,6 +52,9 @@ pub(crate) use staged::{Noted, StagedScript, new_id};
 /// How often the steward checks whether the load is over, in microseconds.
 const STEWARD_US: u64 = 20_000;
 
+/// About so many clients make a light load.
+const LIGHT_CLIENTS: usize = 5;
+
 /// How many attempts are made at one final read, each at another node, before it is given up.
 const FINAL_ATTEMPTS_MAX: usize = 100;
 
@@ -181,6 +184,8 @@ pub struct Fleet {
     /// Requests under way whose calls are over.
     echoes: BTreeMap<u64, Ended>,
     phase: Phase,
+    /// Whether only a few clients of a closed loop go on.
+    is_light: bool,
 }
 
 /// The phase of the run.
@@ -221,6 +226,7 @@ impl Fleet {
             open: 0,
             echoes: BTreeMap::new(),
             phase: Phase::Load,
+            is_light: false,
             settings,
         }
     }
@@ -261,7 +267,9 @@ impl Fleet {
         let is_load = matches!(self.phase, Phase::Load);
         match self.slots[client].role {
             Role::Steward => self.steward(now_us, client, actions),
-            Role::Closed | Role::Roaming if is_load => self.call_next(now_us, now_us, client, actions),
+            Role::Closed | Role::Roaming if is_load && !self.sits_out(client) => {
+                self.call_next(now_us, now_us, client, actions)
+            }
             Role::Arrivals { next_us } if is_load => self.arrive(now_us, next_us, client, actions),
             Role::Closed | Role::Roaming | Role::Arrivals { .. } => self.slots[client].state = State::Idle,
             Role::Pooled => {
@@ -270,6 +278,13 @@ impl Fleet {
             }
             Role::FinalReader => self.read_final(now_us, client, actions),
         }
+    }
+
+    /// A light load keeps the first clients of each region.
+    fn sits_out(&self, client: usize) -> bool {
+        let is_alike = |other: &&Slot| matches!(other.role, Role::Closed) && other.region == self.slots[client].region;
+        let kept = LIGHT_CLIENTS.div_ceil(self.settings.nodes.len());
+        self.is_light && self.slots[..client].iter().filter(is_alike).count() >= kept
     }
 
     /// Begins the final reads once everything else has ended.
@@ -415,6 +430,10 @@ impl Clients for Fleet {
 
     fn is_idle(&self) -> bool {
         matches!(&self.phase, Phase::Final { waiting, .. } if waiting.is_empty()) && self.open == 0
+    }
+
+    fn lighten(&mut self) {
+        self.is_light = true;
     }
 
     fn stop(&mut self) {

@@ -1,12 +1,13 @@
 //! `run`: one scenario with one seed.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::BufWriter;
 use std::path::{Path, PathBuf};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use plimsoll_sim::export::Checker;
-use plimsoll_sim::internal::Options;
+use plimsoll_sim::internal::{Options, limits_ms};
 use plimsoll_sim::recording::Around;
 use plimsoll_sim::report::{Judgement, Report};
 use plimsoll_sim::run::Finished;
@@ -101,7 +102,7 @@ pub(crate) fn run_scenario(arguments: &RunArguments) -> u8 {
         say(message);
         return FAILED;
     }
-    let printed = print(&finished.report.table());
+    let printed = print(&(finished.report.table() + &limits_line(arguments, &scenario)));
     let written = write_files(arguments, &scenario, &finished).and(printed);
     let judged = conclude(arguments, &finished);
     match (judged, written) {
@@ -174,9 +175,32 @@ fn simulate(arguments: &RunArguments, scenario: &Scenario) -> Result<Finished, S
     })
 }
 
+/// A report with the limits, for which its released type has no room.
+#[derive(serde::Serialize)]
+struct WithLimits<'a> {
+    #[serde(flatten)]
+    report: &'a Report,
+    limit_ms: BTreeMap<String, f64>,
+}
+
+fn limits_of(arguments: &RunArguments, scenario: &Scenario) -> BTreeMap<String, f64> {
+    limits_ms(&arguments.options(scenario).draw(scenario, arguments.seed))
+}
+
+/// Empty within one region.
+fn limits_line(arguments: &RunArguments, scenario: &Scenario) -> String {
+    let limits = limits_of(arguments, scenario);
+    let each = Vec::from_iter(limits.iter().map(|(region, ms)| format!("{region} {ms:.1}")));
+    match each.len() {
+        ..2 => String::new(),
+        _ => format!("round trip to the nearest majority, ms: {}\n", each.join(", ")),
+    }
+}
+
 fn write_files(arguments: &RunArguments, scenario: &Scenario, finished: &Finished) -> Result<(), String> {
     if let Some(path) = &arguments.json {
-        write_json(path, &finished.report)?;
+        let (report, limit_ms) = (&finished.report, limits_of(arguments, scenario));
+        write_json(path, &WithLimits { report, limit_ms })?;
     }
     if let Some(path) = &arguments.html {
         let (replay, options) = (arguments.replay(), arguments.options(scenario));

@@ -179,6 +179,10 @@ impl Clients for Prepared {
         self.refused.is_some() || self.fleet.is_idle()
     }
 
+    fn lighten(&mut self) {
+        self.fleet.lighten();
+    }
+
     fn stop(&mut self) {
         self.fleet.stop();
     }

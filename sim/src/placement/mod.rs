@@ -2,8 +2,8 @@
 //! regions.
 //!
 //! It compares the least latencies that the delays allow, see [`bound`](crate::bound). A tick and a
-//! sync add some milliseconds to these. It also chooses which members issue timestamps, because a
-//! commit must wait for each of them. A client asks the replica that answers it soonest.
+//! sync add some milliseconds to these. It also chooses which members issue timestamps, because their
+//! leads do not always hide the wait for them. A client asks the replica that answers it soonest.
 
 pub mod trial;
 
@@ -248,8 +248,10 @@ impl<'a> Map<'a> {
         }
         let count = alive.len();
         let pairs = alive.iter().flat_map(|from| alive.iter().map(move |to| (*from, *to)));
+        let seen_ms = |from, to| seen_ms(&self.topology, (&alive, quorum), from, to);
+        // Each coordinator leads by half the round trip to its nearest majority.
         let seen: Vec<f64> = pairs
-            .map(|(from, to)| seen_ms(&self.topology, (&alive, quorum), from, to))
+            .map(|(from, to)| seen_ms(from, to) + (seen_ms(to, to) - seen_ms(from, from)) / 2.0)
             .collect();
         // Each set of coordinators is a number, with a bit for each member.
         let best = (1_u32..1 << count).map(|set| (self.mean_ms(&alive, &seen, set), set));

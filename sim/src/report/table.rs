@@ -38,7 +38,7 @@ impl Report {
             text.push('\n');
         }
         text.push_str(
-            "(latencies in ms, from the intended start; bound: what the delays between the nodes allow at least)\n\n",
+            "(latencies in ms, from the intended start; bound: what the delays between the nodes would cost without leads)\n\n",
         );
         text.push_str(&spans(&self.spans, name_width));
         for (label, value) in self.lines() {

@@ -206,6 +206,7 @@ impl FeedCopy {
                 };
                 self.is_refused = false;
                 self.pass_on(site, &further);
+                self.consumer.on_acknowledged(settlement.effective);
                 self.consumer.on_advanced(advanced)
             }
             Answer::Settled(settlement, _) => {
@@ -213,6 +214,7 @@ impl FeedCopy {
                     return;
                 };
                 self.is_refused = false;
+                self.consumer.on_acknowledged(settlement.effective);
                 self.consumer.on_advanced(advanced)
             }
             Answer::Reply(Reply::Refused(Refusal::Lacking { .. })) => {

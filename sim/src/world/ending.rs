@@ -36,6 +36,11 @@ impl<C: Clients> World<C> {
         host.has_diverged() || self.is_sick(host.place())
     }
 
+    pub(super) fn begin_tail(&mut self) {
+        self.clients.lighten();
+        self.phase = Phase::Tail;
+    }
+
     pub(super) fn end_load(&mut self) {
         self.clients.stop();
         self.phase = Phase::Finish;
@@ -177,6 +182,9 @@ impl<C: Clients> World<C> {
         let mut groups = BTreeMap::<GroupId, Vec<(&Host, Hlc)>>::new();
         for replica in replicas {
             let host = &self.hosts[topology.node_of(replica.node).expect("a machine has made the trace")];
+            if self.is_sick(host.place()) {
+                continue;
+            }
             // The versions of a group may lag its node where no record lies between.
             let reached = host
                 .bounds()

@@ -24,6 +24,7 @@ mod faults;
 mod host;
 mod injection;
 mod journal;
+mod leads;
 mod library;
 mod logged;
 mod machines;
@@ -138,6 +139,7 @@ pub struct World<C> {
     /// Whether nodes declare their tables and wake failed jobs.
     keeps_up: bool,
     reads: reads::Reads,
+    leading: leads::Leading,
     stalls: stalls::StallMonitor,
 }
 
@@ -146,7 +148,7 @@ pub struct World<C> {
 enum Phase {
     /// Clients send.
     Load,
-    /// Clients go on until a strict run has seen progress, but no further fault is caused.
+    /// A few clients go on until a strict run has seen progress, but no further fault is caused.
     Tail,
     /// Clients finish what is open.
     Finish,
@@ -239,6 +241,7 @@ impl<C: Clients> World<C> {
             feed_copy: None,
             keeps_up: false,
             reads: reads::Reads::new(scenario, seed),
+            leading: leads::Leading::new(),
             stalls: stalls::StallMonitor::new(scenario),
         })
     }
@@ -360,7 +363,7 @@ impl<C: Clients> World<C> {
         while let Some((time_us, event)) = self.next_event(until_us) {
             if self.phase == Phase::Load && time_us >= self.load_us {
                 match self.stalls.is_strict {
-                    true => self.phase = Phase::Tail,
+                    true => self.begin_tail(),
                     false => self.end_load(),
                 }
             }
@@ -458,6 +461,7 @@ impl<C: Clients> World<C> {
                 self.outside.record(|tape| tape.on_request(time_us, request.call));
                 self.stalls
                     .on_request(time_us, &self.hosts[usize::from(node)], &request);
+                self.note_lead(time_us, node.into(), &request);
                 self.hosts[usize::from(node)].on_request(time_us, request, &mut self.outside);
             }
             Event::Response { slot } => {
@@ -467,6 +471,7 @@ impl<C: Clients> World<C> {
                 self.note(time_us, EventKind::Response, client as u32, content);
                 self.outside.record(|tape| tape.on_response(time_us, &response));
                 self.stalls.on_response(time_us, &response);
+                self.check_lead(time_us, &response);
                 self.on_response(time_us, client, response);
             }
             Event::Look => self.on_look(time_us),

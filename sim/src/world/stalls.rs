@@ -5,7 +5,7 @@
 //! further clock judges the cluster as a whole, and more leniently: any outcome restarts it, it stands
 //! while any group has an excuse, and a node has time to catch up after each start.
 //!
-//! A *strict* run also wants each healthy node to become ready. Its load has a tail, in which no
+//! A *strict* run also wants each healthy node to become ready. Its load has a light tail, in which no
 //! further fault is caused, and which lasts until all clocks have shown progress or run out.
 
 use std::cell::RefCell;
@@ -14,9 +14,11 @@ use std::fmt;
 use std::rc::Rc;
 
 use plimsoll::id::{GroupId, NodeId};
+use plimsoll::protocol::node::Standing;
+use plimsoll::time::Hlc;
 
 use super::excuses::Excuse;
-use super::host::Host;
+use super::host::{Host, is_ready};
 use super::{Phase, SAMPLE_US, World};
 use crate::cost::us;
 use crate::port::{ClientRequest, ClientResponse, Clients, RequestBody, ResponseBody};
@@ -116,6 +118,8 @@ pub(super) struct StallMonitor {
     /// When each node was last seen down, paused or behind a blocked stream. The plan of faults does
     /// not say that: deploys and damage restart nodes too.
     down_us: BTreeMap<usize, u64>,
+    /// How far each node had evaluated at the last sample.
+    evaluated: BTreeMap<NodeId, Option<Hlc>>,
     clocks: BTreeMap<Subject, Clock>,
     used: BTreeSet<Excuse>,
     /// How many outcomes there were since the tail could have ended first.
@@ -133,6 +137,7 @@ impl StallMonitor {
             pending: BTreeMap::new(),
             refused: Vec::new(),
             down_us: BTreeMap::new(),
+            evaluated: BTreeMap::new(),
             clocks: BTreeMap::new(),
             used: BTreeSet::new(),
             tail_outcomes: 0,
@@ -187,6 +192,12 @@ impl StallMonitor {
         health.is_some_and(|health| moments_us.all(|at_us| health.impaired_at(at_us as f64 / 1e6).is_empty()))
     }
 
+    /// Whether no node has been impaired or down for so long.
+    pub(super) fn has_been_calm(&self, time_us: u64, for_us: u64) -> bool {
+        let from_us = time_us.saturating_sub(for_us);
+        self.is_calm(from_us, time_us - from_us) && self.down_us.values().all(|at_us| *at_us < from_us)
+    }
+
     /// Whether every group keeps its majority without this node.
     pub(super) fn can_spare(&self, node: usize) -> bool {
         let health = self.health.as_ref();
@@ -225,13 +236,26 @@ impl<C: Clients> World<C> {
         let (monitor, hosts) = (&mut self.stalls, &self.hosts);
         monitor.pending.retain(|_, asked| hosts[asked.node].is_running());
         monitor.refused.retain(|asked| time_us < asked.until_us);
-        let ready = members.iter().map(|node| &hosts[*node]);
-        let ready = Vec::from_iter(ready.filter(|host| monitor.is_strict && host.is_ready(time_us)));
-        for host in ready {
-            monitor.on_progress(Subject::Node(host.id()), time_us);
+        if monitor.is_strict {
+            self.note_ready_nodes(time_us, &members);
         }
         for (subject, excuse) in self.awaited_progress(time_us, &members) {
             self.run_clock(time_us, subject, excuse);
+        }
+    }
+
+    /// A node that is behind but goes on evaluating is only slow. That is no help to a rollback, which
+    /// waits for readiness.
+    fn note_ready_nodes(&mut self, time_us: u64, members: &[usize]) {
+        let may_be_slow = !self.is_rolling_back();
+        for host in members.iter().map(|node| &self.hosts[*node]) {
+            let before = self.stalls.evaluated.insert(host.id(), host.evaluated());
+            let goes_on = may_be_slow && before.flatten() < host.evaluated();
+            let has_progress =
+                |(standing, _)| is_ready(&standing) || goes_on && matches!(standing, Standing::Behind { .. });
+            if host.inspect(time_us).is_some_and(has_progress) {
+                self.stalls.on_progress(Subject::Node(host.id()), time_us);
+            }
         }
     }
 

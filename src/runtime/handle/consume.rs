@@ -20,7 +20,7 @@ use crate::key::{Key, Value};
 use crate::protocol::ReadMode;
 use crate::query::PageEnd;
 use crate::table::{Feed, FeedMark, RowError, TableKey};
-use crate::time::Hlc;
+use crate::time::{Hlc, Timestamp};
 
 /// While nothing changes, the pause between two looks doubles from the first to the second.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
@@ -165,7 +165,9 @@ impl Consuming<FeedError> for Plimsoll {
     }
 
     async fn acknowledge_feed(&self, consumer: &mut Consumer, mark: FeedMark) -> Result<(), FeedError> {
-        match advance(self, consumer.on_applied(mark)).await? {
+        let (advanced, at) = advance(self, consumer.on_applied(mark)).await?;
+        consumer.on_acknowledged(at);
+        match advanced {
             Advanced::Superseded => Err(FeedError::Superseded(consumer.name().feed.clone())),
             // Unless it is done, the next batch starts over.
             Advanced::Done | Advanced::Outdated | Advanced::Groups(_) => Ok(()),
@@ -190,7 +192,7 @@ fn poll<'a>(database: &'a Plimsoll, consumer: &'a mut Consumer) -> Compiled<'a, 
                         Hlc::from_unix_millis(database.next_id().unix_millis()),
                     ),
                 },
-                Step::Submit(next) => consumer.on_advanced(advance(database, next).await?),
+                Step::Submit(next) => consumer.on_advanced(advance(database, next).await?.0),
                 Step::CatchUp(further) => {
                     pass_on(database, &further).await?;
                     return Ok(None);
@@ -207,26 +209,35 @@ fn poll<'a>(database: &'a Plimsoll, consumer: &'a mut Consumer) -> Compiled<'a, 
     })
 }
 
-/// Submits a consumer's transaction, in each group by itself if the cluster can do that.
-async fn advance(database: &Plimsoll, advance: Advance) -> Result<Advanced, SubmitError> {
+/// Submits a consumer's transaction, in each group by itself if the cluster can do that. Also
+/// returns when it has reached all of them.
+async fn advance(database: &Plimsoll, advance: Advance) -> Result<(Advanced, Timestamp), SubmitError> {
     if let Some(first) = advance.by_group()
-        && let Some(GroupAdvanced { advanced, further }) = submit_in_group(database, &first).await?
+        && let Some((GroupAdvanced { advanced, further }, at)) = submit_in_group(database, &first).await?
     {
-        pass_on(database, &further).await?;
-        return Ok(advanced);
+        let last = pass_on(database, &further).await?;
+        return Ok((advanced, last.unwrap_or(at)));
     }
-    Ok(database.submit(&advance).await?.output)
+    let committed = database.submit(&advance).await?;
+    Ok((committed.output, committed.timestamp))
 }
 
-async fn pass_on(database: &Plimsoll, further: &[GroupAdvance]) -> Result<(), SubmitError> {
-    let submitted = join_all(further.iter().map(|one| submit_in_group(database, one))).await;
-    submitted.into_iter().try_for_each(|result| result.map(drop))
+/// Returns the last of their timestamps.
+async fn pass_on(database: &Plimsoll, further: &[GroupAdvance]) -> Result<Option<Timestamp>, SubmitError> {
+    let mut last = None;
+    for submitted in join_all(further.iter().map(|one| submit_in_group(database, one))).await {
+        last = last.max(submitted?.map(|(_, at)| at));
+    }
+    Ok(last)
 }
 
 /// Returns `None` if the cluster is below the level of such transactions.
-async fn submit_in_group(database: &Plimsoll, one: &GroupAdvance) -> Result<Option<GroupAdvanced>, SubmitError> {
+async fn submit_in_group(
+    database: &Plimsoll,
+    one: &GroupAdvance,
+) -> Result<Option<(GroupAdvanced, Timestamp)>, SubmitError> {
     match database.submit(one).await {
-        Ok(committed) => Ok(Some(committed.output)),
+        Ok(committed) => Ok(Some((committed.output, committed.timestamp))),
         Err(SubmitError::Refused(refusal)) if lacks_group_advance(&refusal) => Ok(None),
         Err(error) => Err(error),
     }

@@ -94,6 +94,7 @@ impl Evaluation {
                 callers.prices = std::mem::take(prices);
                 self.watchdog.on_evaluated(evaluated);
                 jobs.on_evaluated(&evaluated.settlements);
+                jobs.on_worked(&evaluated.settlements, self.watchdog.lap(now));
             }
             Input::Restored { .. } => self.watchdog.on_restored(),
             _ => {}

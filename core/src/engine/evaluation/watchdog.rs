@@ -47,6 +47,8 @@ pub(crate) struct Watchdog {
     /// Since when the worker is at its batch, and at its record.
     batch_since: Monotonic,
     turn_since: Monotonic,
+    /// Since when the worker has been at what it will report next.
+    lap_since: Monotonic,
     /// Whether it was held up by one record at the last look.
     is_at_one: bool,
 }
@@ -66,13 +68,18 @@ impl Watchdog {
         self.pipeline.hand_out(group, batch, void);
         if group == GroupId::ROOT && self.out.len() == 1 {
             self.look = self.pipeline.look();
-            (self.looked_at, self.batch_since, self.turn_since) = (now, now, now);
+            (self.looked_at, self.batch_since, self.turn_since, self.lap_since) = (now, now, now, now);
         }
     }
 
     /// Notes that a batch was evaluated, or a slice of it.
     pub(crate) fn on_evaluated(&mut self, evaluated: &Evaluated) {
         self.out.pop_front_if(|upto| evaluated.ends(*upto));
+    }
+
+    /// How long the worker has taken for what it has just reported.
+    pub(super) fn lap(&mut self, now: Monotonic) -> Duration {
+        now.since(std::mem::replace(&mut self.lap_since, now))
     }
 
     /// Notes that a snapshot has taken the place of the batches that were out.

@@ -21,7 +21,7 @@ use crate::names::tracing;
 use crate::protocol::{Refusal, Reply};
 use crate::record::stamp;
 use crate::table::deletion::DeleteLater;
-use crate::thunk::job::{Job, MAINTENANCE_PREFIX, Run};
+use crate::thunk::job::{BACKDATED, Job, MAINTENANCE_PREFIX, Run};
 use crate::thunk::{Agenda, Collect, FootprintError, Keys, Level, RunFailed, Thunk, Wrapped};
 use crate::time::{Hlc, Monotonic, Now};
 use crate::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
@@ -125,6 +125,14 @@ impl Jobs {
         self.skipped.push_front(mark_of(id));
     }
 
+    /// Notes how long the worker has taken for these transactions.
+    #[inline]
+    pub(crate) fn on_worked(&mut self, settlements: &[Settlement], took: Duration) {
+        if self.open > 0 {
+            self.throttle.on_worked(settlements, took);
+        }
+    }
+
     /// Takes the end of a run, or with `None` that of a collection or of the record of a failure.
     pub(crate) fn on_reply(&mut self, mut attempt: Option<Box<Attempt>>, reply: Reply, now: Monotonic) {
         if let (Some(_), Reply::Settled(Settlement { outcome, record, .. })) = (&attempt, &reply) {
@@ -208,9 +216,10 @@ impl Jobs {
         let time_ms = cx.root.time(now).unix_millis();
         let time = Hlc::from_unix_millis(time_ms);
         self.began = Some(self.began.map_or(time, |began| began.min(time)));
-        if self.open == 0 {
+        if self.open == 0 && self.throttle.is_in_round() {
             let evaluated = cx.nodes().map(|(_, node)| node.counters().evaluated).sum();
-            self.throttle.on_round_ended(evaluated, now.monotonic);
+            self.throttle
+                .on_round_ended(evaluated, 2 * cx.root.standing_lead(), now.monotonic);
         }
         let is_throttled = self.submit_agenda(cx, time_ms, now.monotonic);
         self.tend_attempts(cx, time_ms);
@@ -245,14 +254,17 @@ impl Jobs {
             self.submit_builtin(admit(&cx.registry, id, ThunkId::of::<Collect>(), arguments), now);
         }
         let mut is_throttled = false;
+        let batches = runs
+            .iter()
+            .filter(|(_, job)| job.as_ref().is_some_and(is_batch))
+            .count();
         for (run, job) in runs {
             let Some(mut job) = job else {
                 let (error, will_retry) = ("its row was changed by a raw write".to_owned(), false);
                 self.failed.push((String::new(), RunFailed { run, error, will_retry }));
                 continue;
             };
-            let is_batch = job.name.starts_with(MAINTENANCE_PREFIX) || job.name == DeleteLater::NAME;
-            if is_batch && !self.throttle.admits(now) {
+            if is_batch(&job) && !self.throttle.admits(now) {
                 is_throttled = true;
                 continue;
             }
@@ -266,10 +278,40 @@ impl Jobs {
             };
             match errors.get(&run.id).filter(|error| pause_of(cx).as_ref() == Some(error)) {
                 Some(pause) => self.fail(&attempt, pause, true),
+                None if is_batch(&attempt.job) && may_chain(cx) => self.submit_chain(cx, attempt, batches),
                 None => self.submit_run(cx, attempt, open_keys(cx, run, Some(run))),
             }
         }
         is_throttled
+    }
+
+    /// Submits the runs of a job's next batches, as many as its share of the window among so many
+    /// `jobs`. Each names the time at which the one before it leaves the job, so those behind a
+    /// failed or skipped one do nothing.
+    fn submit_chain(&mut self, cx: &Context, first: Attempt, jobs: usize) {
+        let Attempt {
+            mut run, job, time_ms, ..
+        } = first;
+        let mut due = run.due.max(Hlc::from_unix_millis(time_ms).minus(BACKDATED));
+        for _ in 0..self.throttle.window().div_ceil(jobs) {
+            let (job, open, misses) = (job.clone(), self.open, 0);
+            due = due.next();
+            self.submit_run(
+                cx,
+                Attempt {
+                    run,
+                    job,
+                    time_ms,
+                    misses,
+                },
+                Keys::Batch(run, due),
+            );
+            if self.open == open {
+                return;
+            }
+            self.throttle.on_chained(id_of(run, false, time_ms));
+            run.due = due;
+        }
     }
 
     /// Begins the dry runs that are needed, and submits the attempts that have had theirs.
@@ -375,6 +417,17 @@ impl Jobs {
         self.open += 1;
         self.steps.push(JobStep::Submit(attempt, transaction));
     }
+}
+
+/// Whether a job is built in, and goes on batch by batch.
+fn is_batch(job: &Job) -> bool {
+    job.name.starts_with(MAINTENANCE_PREFIX) || job.name == DeleteLater::NAME
+}
+
+/// Whether several batches of one job are submitted at once, because each would mostly wait for the
+/// network. With groups, a batch needs the claims that a dry run finds after the one before it.
+fn may_chain(cx: &Context) -> bool {
+    cx.level() >= Level::CHAINED_BATCHES && !cx.root.standing_lead().is_zero() && !cx.host.is_divided
 }
 
 /// The position of this node among those that submit the jobs of a group, if it is one of them.

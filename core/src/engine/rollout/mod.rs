@@ -22,6 +22,7 @@ use super::peer::DeployMessage;
 use crate::id::NodeId;
 use crate::protocol::node::Standing;
 use crate::protocol::{Change, ChangeError};
+use crate::thunk::Level;
 use crate::time::{Hlc, Monotonic, Now, Timestamp};
 use crate::transaction::Transaction;
 use builds::{Builds, LOOK_EVERY};
@@ -116,6 +117,10 @@ impl<C> Deploys<C> {
         self.poll_at = waits.then(|| planned.unwrap_or(now.monotonic.plus(LOOK_EVERY)));
         if !self.builds.on_step(cx, now.monotonic) {
             return None;
+        }
+        // Only the nodes of a cluster have builds, and distances between them.
+        if cx.level() >= Level::LEADS {
+            cx.root.allow_lead();
         }
         cx.note_silent_members(now.monotonic);
         self.fitness.poll(cx, &own, now, effects);

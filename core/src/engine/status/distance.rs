@@ -4,7 +4,7 @@
 //! Each node measures how long messages of the others take. From the measurements of all nodes
 //! follows the least time that a commit takes at each coordinator, as `docs/internals/protocol.md`
 //! derives it. A commit waits until a majority has its record, and until the coordinator has seen
-//! that every other coordinator has passed it.
+//! that every other coordinator has passed it. Their standing leads mostly hide the latter.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -110,7 +110,13 @@ impl<'a> Distances<'a> {
 
     /// The least time that a commit takes at a node, with these coordinators.
     fn commit(&self, node: NodeId, coordinators: &[NodeId]) -> Duration {
-        let seen = coordinators.iter().map(|coordinator| self.seen(*coordinator, node));
+        let lead = |node| match self.seen(node, node) {
+            trip if trip < UNKNOWN => trip / 2,
+            _ => Duration::ZERO,
+        };
+        let seen = coordinators
+            .iter()
+            .map(|other| (self.seen(*other, node) + lead(node)).saturating_sub(lead(*other)));
         seen.max().unwrap_or_default()
     }
 
@@ -175,10 +181,16 @@ mod tests {
     fn a_coordinator_far_from_all_others_is_named_with_what_it_costs() {
         let [a, b, c] = nodes([1, 2, 3]);
         let far = "n3: its nearest majority is a 150 ms round trip away, which is the lowest possible commit latency there (n1: 60 ms)";
-        let delays = "; while it has clients, commits at n2 take 15 ms longer than they would without it";
-        assert_eq!(told([60, 150, 150], &[a, b, c]), [format!("{far}{delays}")]);
+        assert_eq!(
+            told([60, 150, 150], &[a, b, c]),
+            [far],
+            "its lead hides it from the others"
+        );
         assert_eq!(told([60, 150, 150], &[a, b]), [""; 0], "it is a member only");
         assert_eq!(told([60, 150, 150], &[c]), [far]);
+        let delayed = &told([60, 150, 250], &[a, b, c])[0];
+        let delays = "; while it has clients, commits at n2 take 20 ms longer than they would without it";
+        assert_eq!(*delayed, format!("{far}{delays}"));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::everybody;
 use super::pauses::Pauses;
 use crate::id::NodeId;
-use crate::protocol::config::Membership;
+use crate::protocol::config::{Membership, Profile};
 use crate::protocol::node_map::NodeMap;
 use crate::time::Monotonic;
 
@@ -35,6 +35,10 @@ pub(super) struct Heard {
     /// Whether the machine says that nothing listens any more at the node's address.
     pub(super) is_gone: bool,
     pub(super) pauses: Pauses,
+    /// Until when it may still be exchanging first greetings, each of which takes a round trip, and
+    /// whether that is a guess because its distance is not known yet.
+    pub(super) greets_until: Monotonic,
+    is_unmeasured: bool,
 }
 
 impl Liveness {
@@ -80,6 +84,22 @@ impl Liveness {
             }
         }
         next
+    }
+
+    /// Gives the nodes that have not answered this run the time that the most distant one would
+    /// need.
+    pub(crate) fn await_greetings(&mut self, is_unmet: impl Fn(NodeId) -> bool, now: Monotonic, profile: &Profile) {
+        for (_, heard) in self.nodes.iter_mut().filter(|(node, _)| is_unmet(**node)) {
+            (heard.greets_until, heard.is_unmeasured) = (now.plus(profile.suspect_after / 4), true);
+        }
+    }
+
+    /// Notes that a node has answered this run within a round trip of this length.
+    #[inline]
+    pub(crate) fn on_answered(&mut self, node: NodeId, trip: Duration, now: Monotonic) {
+        if let Some(heard) = self.nodes.get_mut(&node).filter(|heard| heard.is_unmeasured) {
+            (heard.greets_until, heard.is_unmeasured) = (now.plus(2 * trip), false);
+        }
     }
 
     /// Does not count a time as silence of other nodes.

@@ -13,7 +13,7 @@ impl Heard {
     ///
     /// The node heard of the activity after one one-way delay. Its answer takes another one.
     pub(super) fn expected_from(&self, active_since: Monotonic) -> Monotonic {
-        self.at.max(active_since.plus(self.one_way * 2))
+        self.at.max(active_since.plus(self.one_way * 2)).max(self.greets_until)
     }
 
     /// Whether the node has given no sign of life for too long. `active_since` says since when the

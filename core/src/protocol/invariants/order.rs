@@ -240,7 +240,7 @@ impl Watcher {
         run.has_evaluated = true;
         seen.flushed = seen.flushed.max(evaluated.flushed);
         for settlement in &evaluated.settlements {
-            if let Err((invariant, what)) = order.on_settlement(run.settled, settlement) {
+            if let Err((invariant, what)) = order.on_settlement(run.settled, settlement, false) {
                 found.add(invariant, node, || what);
             }
             run.settled += 1;
@@ -300,7 +300,7 @@ impl Watcher {
                         settlement.id, settlement.record
                     )
                 });
-            } else if let Err((invariant, what)) = order.on_settlement(place, settlement) {
+            } else if let Err((invariant, what)) = order.on_settlement(place, settlement, true) {
                 found.add(invariant, node, || what);
             }
             run.ahead.insert(settlement.record);
@@ -397,7 +397,13 @@ impl Watcher {
 
 impl Order {
     /// Checks a replica's outcome of the transaction at this place of the order.
-    fn on_settlement(&mut self, place: usize, settlement: &Settlement) -> Result<(), (Invariant, String)> {
+    /// `is_ahead` says that it is told before its turn.
+    fn on_settlement(
+        &mut self,
+        place: usize,
+        settlement: &Settlement,
+        is_ahead: bool,
+    ) -> Result<(), (Invariant, String)> {
         let print = print(settlement);
         let (record, id) = (settlement.record, settlement.id);
         let disagrees = |what| Err((Invariant::Agreement, what));
@@ -408,17 +414,24 @@ impl Order {
             let (timestamp, due) = (due.timestamp, due.id);
             return disagrees(format!("settles {id} at {record}, where {due} at {timestamp} is due"));
         }
-        match due.outcome {
-            Some(known) if known == print => Ok(()),
-            Some(_) => disagrees(format!(
-                "settles {id} at {record} with another outcome than another replica"
-            )),
-            None => {
-                due.outcome = Some(print);
-                let once = self.check_once(settlement, print);
-                once.map_err(|what| (Invariant::Once, what))
+        let is_repeat = settlement.effective != record;
+        match due.outcome.replace(print) {
+            Some(known) if known != print => {
+                due.outcome = Some(known);
+                return disagrees(format!(
+                    "settles {id} at {record} with another outcome than another replica"
+                ));
             }
+            Some(_) if !is_repeat => return Ok(()),
+            _ => {}
         }
+        // The report of its first outcome may still be on its way. Then it is checked in its turn.
+        let first = self.find(settlement.effective);
+        if is_ahead && is_repeat && first.is_some_and(|first| first.id == id && first.outcome.is_none()) {
+            return Ok(());
+        }
+        let once = self.check_once(settlement, print);
+        once.map_err(|what| (Invariant::Once, what))
     }
 }
 

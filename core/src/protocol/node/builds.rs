@@ -46,6 +46,16 @@ impl Node {
         !self.state.disputed_with(now).is_empty()
     }
 
+    /// Lets this process have a standing lead from now on.
+    pub(crate) fn allow_lead(&mut self) {
+        self.process.lead.is_allowed = true;
+    }
+
+    /// Its standing lead, which is half the round trip to its nearest majority.
+    pub(crate) fn standing_lead(&self) -> std::time::Duration {
+        self.process.lead.standing()
+    }
+
     pub(crate) fn note_following(&mut self, is_following: bool) {
         self.process.is_following = is_following;
     }

@@ -199,9 +199,24 @@ impl GroupState {
         {
             // A peer that was silent until now may have waited for the time as well.
             self.epochs.succession.begin(&mut process.liveness, raw.monotonic);
+            let unmet = |node| !process.time.has_answered(node);
+            process
+                .liveness
+                .await_greetings(unmet, raw.monotonic, &self.config.profile);
             self.links.schedule.hurry_all();
         }
+        if process.lead.is_due(raw.monotonic) && self.leads() {
+            self.follow_distances(process, raw.monotonic);
+        }
         process.time.corrected(raw)
+    }
+
+    #[cold]
+    fn follow_distances(&self, process: &mut Process, now: Monotonic) {
+        let (succession, profile) = (&self.epochs.succession, &self.config.profile);
+        let is_alive = |node| succession.is_live(&process.liveness, node, now, profile);
+        let members = (self.config.id, &self.membership().members[..]);
+        process.lead.look(members, &is_alive, now, profile);
     }
 
     /// Whether a majority of the members has answered this run. Then this node knows the time, and
@@ -354,6 +369,9 @@ impl GroupState {
             Reception::Taken { run, sent, held_us } if run == process.identity.run => {
                 process.identity.refused_by.remove(&from);
                 let held = std::time::Duration::from_micros(held_us);
+                let trip = raw.monotonic.since(sent).saturating_sub(held);
+                process.liveness.on_answered(from, trip, raw.monotonic);
+                process.lead.on_round_trip(from, trip, raw.monotonic);
                 process.time.on_answer(from, hello.wall, sent, held, raw.monotonic);
             }
             Reception::Refused { run, why } if run == process.identity.run => {

@@ -7,9 +7,11 @@
 
 use super::super::decree::Decree;
 use super::super::evaluation::Limit;
+use super::super::lead::lead_max;
 use super::super::message::{Decided, Message};
 use super::super::pacing::Pacing;
 use super::super::reconfiguration::Progress;
+use super::super::stream::Stream;
 use super::super::{Batch, Bug, Effect, LogEntry, Refusal, Reply, SyncMark};
 use super::builds::Unmarked;
 use super::door::History;
@@ -360,12 +362,19 @@ impl GroupState {
         if succession.compares_streams(&process.liveness, now.monotonic) {
             // The promises of a group that rests are late on purpose.
             let counts = u32::from(!self.links.schedule.is_resting());
+            let (streams, parked) = (self.epochs.period.streams(), lead_max(&self.config.profile));
+            let lead_of = |node| {
+                let ahead = streams.get(&node).map(Stream::ahead);
+                ahead
+                    .filter(|ahead| process.lead.is_allowed && *ahead < parked)
+                    .unwrap_or_default()
+            };
             self.epochs.succession.on_compared(
                 &process.liveness,
                 self.epochs
                     .period
                     .watermark()
-                    .behind(now.wall)
+                    .behind(now.wall, lead_of)
                     .into_iter()
                     .map(|(node, behind)| (node, behind * counts)),
                 now.monotonic,

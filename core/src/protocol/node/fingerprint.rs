@@ -25,8 +25,9 @@ impl Hash for Node {
             pacing,
             liveness,
             declarations,
-            // Only an engine sets it.
+            // These have an effect only under an engine.
             is_following: _,
+            lead: _,
         } = process;
         let GroupState {
             config: _,

@@ -145,7 +145,7 @@ impl GroupState {
     pub(super) fn on_ask(&mut self, process: &mut Process, now: Now, from: NodeId, ask: &Ask) {
         if let Some(at) = self
             .may_issue_for_others(process)
-            .then(|| process.clock.issue(now.wall))
+            .then(|| process.issue(now.wall))
             .flatten()
         {
             self.links.parking.on_needed(now.monotonic, &self.config.profile);

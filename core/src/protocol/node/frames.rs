@@ -220,9 +220,10 @@ impl GroupState {
     }
 
     pub(super) fn promise(&mut self, process: &mut Process, now: Now) {
-        let lead = self.links.parking.lead(now.monotonic, &self.config.profile);
-        // Groups share the clock, so the others would promise ahead too, without saying so.
-        let lead = lead.filter(|_| !self.has_groups);
+        let parked = self.links.parking.lead(now.monotonic, &self.config.profile);
+        // Groups share the clock, so the others would be parked too, without saying so.
+        let parked = parked.filter(|_| !self.has_groups);
+        let lead = parked.max(Some(process.lead.standing()).filter(|standing| !standing.is_zero()));
         let ahead = lead.and_then(|lead| process.clock.promise_ahead(now.wall, lead));
         // The durable ceiling may leave no room for the lead, but enough for a promise without it.
         if let Some(promise) = ahead.or_else(|| process.clock.issue(now.wall)) {

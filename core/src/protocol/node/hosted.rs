@@ -182,7 +182,7 @@ impl Node {
     /// the ceiling leaves no room.
     pub(crate) fn stamp(&mut self, now: Now) -> Option<Hlc> {
         assert!(self.is_seated(), "I-22: {self:?} issues outside its tenure");
-        let hlc = self.process.clock.issue(now.wall)?;
+        let hlc = self.process.issue(now.wall)?;
         self.state.front.stamped = hlc;
         self.state.counters.submitted += 1;
         self.state.want(&mut self.process, hlc, now);

@@ -9,11 +9,12 @@ use super::super::cluster_time::ClusterTime;
 use super::super::config::{Membership, NodeConfig, Profile};
 use super::super::declared::Declarations;
 use super::super::detector::Liveness;
+use super::super::lead::Lead;
 use super::super::pacing::Pacing;
 use super::super::{Recovered, SyncMark};
 use super::identity::Identity;
 use crate::limits::CEILING_AHEAD_MAX;
-use crate::time::{Hlc, HybridClock, Monotonic, Now};
+use crate::time::{Hlc, HybridClock, Monotonic, Now, WallTime};
 
 /// How far the ceiling lies at least above a clock that is ahead of the time. Such a clock only
 /// counts, and has millions of values in each millisecond.
@@ -25,6 +26,7 @@ pub(crate) struct Process {
     pub(super) identity: Identity,
     pub(super) time: ClusterTime,
     pub(crate) clock: HybridClock,
+    pub(super) lead: Lead,
     /// The durable ceiling with which this run began.
     pub(super) floor: Hlc,
     /// The latest start of an epoch in any group, which clocks may have followed. It stays zero in
@@ -52,6 +54,7 @@ impl Process {
             identity: Identity::new(config, recovered),
             time: ClusterTime::new(config.id, config.start),
             clock: HybridClock::new(recovered.ceiling()),
+            lead: Lead::default(),
             floor: recovered.ceiling(),
             started: Hlc::ZERO,
             ceiling_asked: None,
@@ -62,6 +65,20 @@ impl Process {
             declarations: Declarations::new(config.id),
             is_following: false,
         }
+    }
+
+    /// Draws a timestamp, with the standing lead if the ceiling leaves room for that.
+    #[inline]
+    pub(super) fn issue(&mut self, wall: WallTime) -> Option<Hlc> {
+        let lead = self.lead.standing();
+        if !lead.is_zero()
+            && let Some(ahead) = self
+                .clock
+                .issue(WallTime(wall.0.saturating_add(lead.as_micros() as u64)))
+        {
+            return Some(ahead);
+        }
+        self.clock.issue(wall)
     }
 
     /// Returns a higher ceiling well before it is needed. The caller writes it in this step.

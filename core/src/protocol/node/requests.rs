@@ -141,7 +141,7 @@ impl GroupState {
         request: Option<RequestId>,
         transaction: Transaction,
     ) -> Result<(), Refusal> {
-        let hlc = process.clock.issue(now.wall).ok_or(Refusal::ClockExhausted)?;
+        let hlc = process.issue(now.wall).ok_or(Refusal::ClockExhausted)?;
         self.traces.begin(&transaction, hlc, now.monotonic);
         let record = Arc::new(Record { hlc, transaction });
         let node = self.config.id;
@@ -226,7 +226,7 @@ impl GroupState {
                 self.check_evaluates()?;
                 self.check_coordinates()?;
                 self.links.parking.on_needed(now.monotonic, &self.config.profile);
-                let promise = process.clock.issue(now.wall).ok_or(Refusal::ClockExhausted)?;
+                let promise = process.issue(now.wall).ok_or(Refusal::ClockExhausted)?;
                 self.epochs.period.issue(None, promise, process.mark);
                 self.raise_positions(process);
                 self.links.schedule.hurry_all();

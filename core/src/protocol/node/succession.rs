@@ -339,7 +339,7 @@ impl Succession {
             return false;
         }
         if let Err(outbid) = self.acceptor.prepare(ballot, skip) {
-            said.push(self.outbid(ballot, outbid));
+            said.extend(self.outbid(ballot, outbid));
             return false;
         }
         self.hold(mark, Held::Promise(ballot, skip));
@@ -421,7 +421,7 @@ impl Succession {
             return;
         }
         match self.acceptor.check_ballot(accept.ballot) {
-            Err(outbid) => said.push(self.outbid(accept.ballot, outbid)),
+            Err(outbid) => said.extend(self.outbid(accept.ballot, outbid)),
             Ok(()) => self.asked = Some((accept.ballot, accept.decree)),
         }
     }
@@ -649,14 +649,16 @@ impl Succession {
         profile.suspect_after * (2 << self.attempts.saturating_sub(1).min(DOUBLINGS_MAX))
     }
 
-    fn outbid(&self, ballot: Ballot, outbid: Outbid) -> (NodeId, Message) {
-        (
-            ballot.proposer,
-            Message::Outbid(message::Outbid {
-                epoch: self.ending.epoch,
-                ballot: outbid.0,
-            }),
-        )
+    /// Nothing while this node's own ballot is not durable. With a hung disk it never will be, and
+    /// would only make the others give up theirs.
+    fn outbid(&self, ballot: Ballot, Outbid(higher): Outbid) -> Option<(NodeId, Message)> {
+        let is_unsynced = |(_, held): &(_, Held)| matches!(held, Held::Promise(promised, _) if *promised == higher);
+        let outbid = message::Outbid {
+            epoch: self.ending.epoch,
+            ballot: higher,
+        };
+        (higher.proposer != self.own || !self.held.iter().any(is_unsynced))
+            .then_some((ballot.proposer, Message::Outbid(outbid)))
     }
 }
 

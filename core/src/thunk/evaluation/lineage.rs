@@ -11,7 +11,7 @@ use super::Evaluation;
 use crate::codec::encode_plain;
 use crate::key::Value;
 use crate::record::Rules;
-use crate::thunk::job::JobId;
+use crate::thunk::job::{JobId, Run};
 use crate::time::Hlc;
 
 /// The job or action on whose behalf a transaction runs.
@@ -21,6 +21,8 @@ pub(super) struct Lineage {
     scheduled: Option<Hlc>,
     /// How many children there are so far with each hash of a name and arguments.
     children: BTreeMap<u128, u32>,
+    /// When the parent's next batch is due, if its run has said so.
+    next_batch: Option<Hlc>,
 }
 
 impl Lineage {
@@ -46,8 +48,22 @@ impl Evaluation<'_> {
                 parent,
                 scheduled,
                 children: BTreeMap::new(),
+                next_batch: None,
             }));
         }
+    }
+
+    pub(in crate::thunk) fn chain_batch(&mut self, due: Hlc) {
+        if let Some(lineage) = &mut self.lineage {
+            lineage.next_batch = Some(due);
+        }
+    }
+
+    /// The run that may be under way already for the next batch of this job.
+    pub(crate) fn next_batch(&self) -> Option<Run> {
+        let lineage = self.lineage.as_ref()?;
+        let (id, due) = (lineage.parent, lineage.next_batch?);
+        Some(Run { due, id })
     }
 
     /// The id of the next job or action, which has this name and these arguments.

@@ -63,6 +63,7 @@ impl Registry {
             rules: Rules::LATEST,
             cost: 0,
             run: None,
+            next_batch: None,
             is_marked: false,
         };
         // The probe finds every key outside the group, so the first access returns an error. A

@@ -31,7 +31,9 @@ impl Wrapped {
         let footprint = self.with_guards(self.own_footprint(registry)?);
         Ok(match (&self.keys, self.holder) {
             // Nothing is scheduled by the footprint of an open transaction.
-            (Keys::Open | Keys::OpenWithin(_) | Keys::Scheduled(_) | Keys::InGroup { .. }, _) => footprint,
+            (Keys::Open | Keys::OpenWithin(_) | Keys::Scheduled(_) | Keys::Batch(..) | Keys::InGroup { .. }, _) => {
+                footprint
+            }
             _ if !self.yields() => footprint,
             (_, Some(_)) => footprint.write(Reservations::key()),
             (_, None) => footprint.read(Reservations::key()),
@@ -48,7 +50,7 @@ impl Wrapped {
             | Keys::InGroup {
                 scope: Some(ranges), ..
             } => none.scan_all(ranges.iter().cloned()),
-            Keys::Open | Keys::Scheduled(_) | Keys::InGroup { .. } => Footprint::of_all_keys(),
+            Keys::Open | Keys::Scheduled(_) | Keys::Batch(..) | Keys::InGroup { .. } => Footprint::of_all_keys(),
             Keys::Declared | Keys::Discovered(_) | Keys::DiscoveredRun(..) => declared,
         })
     }
@@ -68,7 +70,7 @@ impl Wrapped {
             | Keys::InGroup {
                 scope: Some(ranges), ..
             } => Access::Within(ranges, self.group()),
-            Keys::Open | Keys::Scheduled(_) | Keys::InGroup { .. } => {
+            Keys::Open | Keys::Scheduled(_) | Keys::Batch(..) | Keys::InGroup { .. } => {
                 Access::Within(&[KeyRange::from(Key::default())], self.group())
             }
             _ if !self.yields() => Access::Declared(&transaction.footprint),
@@ -90,6 +92,10 @@ impl Wrapped {
         }
         let invocation = Invocation {
             cost: guarded.cost(),
+            next_batch: match self.keys {
+                Keys::Batch(_, due) => Some(due),
+                _ => None,
+            },
             ..Invocation::of(header, &self.arguments, now)
         };
         let effects = registry.invoke(&invocation, &access, view)?;

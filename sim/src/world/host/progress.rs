@@ -31,6 +31,11 @@ impl Host {
         builds::build_of(&self.storage.registry())
     }
 
+    pub(in crate::world) fn lead_us(&self) -> u64 {
+        let lead = self.engine().next().map(|engine| builds::standing_lead(engine.node()));
+        lead.unwrap_or_default().as_micros() as u64
+    }
+
     pub(in crate::world) fn has_ended_itself(&self) -> bool {
         self.has_ended_itself
     }

@@ -56,7 +56,7 @@ mod trouble;
 mod usage;
 
 pub use clocks::{ClockSettings, Kept, Trial, clocks};
-pub use deploys::deploys;
+pub use deploys::{deploys, deploys_across};
 pub use fault::Class;
 pub use gaps::{Cost, GapSettings, Kind, gaps, summary};
 pub use judge::{Bounds, Judgement, Tally};
@@ -64,6 +64,6 @@ pub use kills::kills;
 pub use losses::{LossSettings, Waited, losses};
 pub use outages::outages;
 pub use probes::probes;
-pub use run::{Report, Settings, run, run_with_groups};
+pub use run::{Report, Settings, run, run_across, run_with_groups};
 pub use trial::trial;
 pub use trouble::Trouble;

@@ -51,6 +51,8 @@ struct State {
     random: Stream,
     /// Whether datagrams go past the proxies.
     is_direct: bool,
+    /// Those between the three regions to which the machines are dealt in turn.
+    round_trips: [Duration; 3],
 }
 
 /// A condition that holds until this is dropped.
@@ -75,7 +77,16 @@ impl Links {
             admitting: None,
             random: seed.stream("nemesis.links"),
             is_direct: false,
+            round_trips: Default::default(),
         })))
+    }
+
+    /// Deals the machines to three regions, with these round trips between the first two, the first and
+    /// the last, and the last two.
+    pub(crate) fn across(seed: Seed, round_trips: [Duration; 3]) -> Arc<Self> {
+        let links = Self::new(seed);
+        links.state().round_trips = round_trips;
+        links
     }
 
     /// Links without proxies. They cost nothing, and no condition holds for them.
@@ -141,8 +152,12 @@ impl Links {
             }
             (End::Client, End::Client) => return Fate::Lost,
         };
+        let [one, other] = [from, to].map(|host| (host as usize + 2) % 3);
+        let mut delay = match one == other {
+            true => Duration::ZERO,
+            false => state.round_trips[one + other - 1] / 2,
+        };
         let State { conditions, random, .. } = &mut *state;
-        let mut delay = Duration::ZERO;
         for (_, condition) in conditions.iter().filter(|(_, condition)| condition.holds(from, to)) {
             if random.chance(condition.loss) {
                 return Fate::Lost;

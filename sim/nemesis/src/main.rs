@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 use plimsoll_nemesis::{
-    Bounds, Class, ClockSettings, GapSettings, Kind, LossSettings, Settings, Trouble, clocks, deploys, gaps, kills,
-    losses, outages, probes, run_with_groups, summary, trial,
+    Bounds, Class, ClockSettings, GapSettings, Kind, LossSettings, Settings, Trouble, clocks, deploys_across, gaps,
+    kills, losses, outages, probes, run_across, summary, trial,
 };
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
@@ -111,6 +111,10 @@ struct DeployArguments {
     /// Among how many groups the keys are divided.
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..))]
     groups: u32,
+    /// Deal the machines to three regions, with these round trips between regions 1 and 2, 1 and 3,
+    /// and 2 and 3, in milliseconds.
+    #[arg(long, value_name = "MS,MS,MS", value_delimiter = ',', default_value = "0,0,0")]
+    rtt: Vec<u32>,
     /// The program to deploy. Default: `plimsoll-shop` beside this program.
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
@@ -203,6 +207,10 @@ struct RunArguments {
     /// Among how many groups the keys are divided. One member of each may be harmed at a time.
     #[arg(long, value_name = "N", default_value = "1")]
     groups: u32,
+    /// Deal the machines to three regions, with these round trips between regions 1 and 2, 1 and 3,
+    /// and 2 and 3, in milliseconds.
+    #[arg(long, value_name = "MS,MS,MS", value_delimiter = ',', default_value = "0,0,0")]
+    rtt: Vec<u32>,
     /// The classes of faults. Default: all, and with groups those that replace no node.
     #[arg(long, value_name = "CLASS,..", value_delimiter = ',')]
     only: Vec<Class>,
@@ -383,8 +391,9 @@ async fn run_deploys(arguments: &DeployArguments) -> Result<bool, String> {
     }
     let program = executable(arguments.program.as_deref(), "plimsoll-shop")?;
     let seed = arguments.seed.unwrap_or_else(any_seed);
-    println!("plimsoll-nemesis deploys --seed {seed} --rollouts {rollouts} --nodes {count} --groups {groups}");
-    run_script(async |folder| deploys(&program, folder, seed, count, groups, rollouts).await).await
+    let (trips, apart) = (round_trips(&arguments.rtt)?, rtt_flag(&arguments.rtt));
+    println!("plimsoll-nemesis deploys --seed {seed} --rollouts {rollouts} --nodes {count} --groups {groups}{apart}");
+    run_script(async |folder| deploys_across((&program, folder), seed, (count, groups), rollouts, trips).await).await
 }
 
 /// Makes the trials of lossy links. Returns `true`, as they judge nothing.
@@ -465,6 +474,14 @@ async fn run_measure(arguments: &MeasureArguments) -> Result<bool, String> {
     Ok(true)
 }
 
+/// The flag that repeats these round trips, after a space; nothing if all are zero.
+fn rtt_flag(ms: &[u32]) -> String {
+    match ms.iter().all(|ms| *ms == 0) {
+        true => String::new(),
+        false => format!(" --rtt {}", Vec::from_iter(ms.iter().map(u32::to_string)).join(",")),
+    }
+}
+
 /// The round trips between three nodes, from milliseconds.
 fn round_trips(ms: &[u32]) -> Result<[Duration; 3], String> {
     let round_trips: Vec<_> = ms.iter().map(|ms| Duration::from_millis(u64::from(*ms))).collect();
@@ -514,7 +531,8 @@ async fn run_one(arguments: &RunArguments, program: &Path, seed: u64) -> Result<
     };
     let names: Vec<String> = classes.iter().map(|class| class.name()).collect();
     let (nodes, seconds, names) = (arguments.nodes, arguments.seconds, names.join(","));
-    println!("plimsoll-nemesis run --seed {seed} --seconds {seconds} --nodes {nodes}{divided} --only {names}");
+    let apart = rtt_flag(&arguments.rtt);
+    println!("plimsoll-nemesis run --seed {seed} --seconds {seconds} --nodes {nodes}{divided}{apart} --only {names}");
     let folder = folder()?;
     let settings = Settings {
         program: program.to_owned(),
@@ -530,7 +548,7 @@ async fn run_one(arguments: &RunArguments, program: &Path, seed: u64) -> Result<
             ..Bounds::default()
         },
     };
-    match run_with_groups(&settings, groups).await {
+    match run_across(&settings, groups, round_trips(&arguments.rtt)?).await {
         Ok(report) => {
             print!("{report}");
             if arguments.keep || !report.is_passed() {

@@ -84,6 +84,15 @@ pub async fn run(settings: &Settings) -> Result<Report, Trouble> {
 ///
 /// As for [`run`].
 pub async fn run_with_groups(settings: &Settings, groups: u32) -> Result<Report, Trouble> {
+    run_across(settings, groups, Default::default()).await
+}
+
+/// The same with the machines dealt to three regions, which have these round trips between them.
+///
+/// # Errors
+///
+/// As for [`run`].
+pub async fn run_across(settings: &Settings, groups: u32, round_trips: [Duration; 3]) -> Result<Report, Trouble> {
     let outline = Outline {
         groups,
         seed: settings.seed,
@@ -105,7 +114,7 @@ pub async fn run_with_groups(settings: &Settings, groups: u32) -> Result<Report,
         serve: &settings.serve,
         folder: &settings.folder,
         nodes: settings.nodes,
-        links: Links::new(seed),
+        links: Links::across(seed, round_trips),
         shim: needs_clocks.then_some(Shim::Clock),
     };
     let cluster = Arc::new(Cluster::begin(site).await?);

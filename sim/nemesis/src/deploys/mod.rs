@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
+use plimsoll_workload::random::Seed;
 use rustix::process::Signal;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -49,13 +50,32 @@ pub async fn deploys(
     groups: u32,
     rollouts: u16,
 ) -> Result<(), Trouble> {
+    deploys_across((program, folder), seed, (nodes, groups), rollouts, Default::default()).await
+}
+
+/// The same with the machines dealt to three regions, which have these round trips between them.
+///
+/// # Errors
+///
+/// As for [`deploys`].
+pub async fn deploys_across(
+    (program, folder): (&Path, &Path),
+    seed: u64,
+    (nodes, groups): (u32, u32),
+    rollouts: u16,
+    round_trips: [Duration; 3],
+) -> Result<(), Trouble> {
+    let (links, serve) = match round_trips.iter().all(Duration::is_zero) {
+        true => (Links::direct(), Vec::new()),
+        false => (Links::across(Seed(seed), round_trips), vec!["--profile=wan".to_owned()]),
+    };
     let site = Site {
         program,
-        serve: &[],
+        serve: &serve,
         folder,
         nodes,
         groups,
-        links: Links::direct(),
+        links,
         shim: None,
     };
     let cluster = Cluster::prepare(site).await?;

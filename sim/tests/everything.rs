@@ -214,13 +214,13 @@ fn the_others_go_on_when_the_only_coordinator_diverges() {
 /// The only node that has run the call is lost, and its journal is among the sources.
 #[test]
 fn a_rebuild_leaves_a_voided_call_void() {
-    let counts = sweep([Draw::of(106)]);
+    let counts = sweep([Draw::of(1777)]);
     assert!(counts.contains_key("evaluator-lost") && counts.contains_key("rebuild"));
 }
 
 #[test]
 fn a_restore_changes_no_idempotency_key() {
-    assert!(sweep([Draw::of(12)]).contains_key("afterlife-restored"));
+    assert!(sweep([Draw::of(28)]).contains_key("afterlife-restored"));
 }
 
 #[test]

@@ -142,9 +142,24 @@ fn sweep(seeds: impl IntoIterator<Item = u64>) -> BTreeMap<String, u64> {
 /// `SEEDS=majority:1..99` runs other seeds, and `LOG=info` shows the nodes' logs.
 #[test]
 fn a_majority_goes_on_however_it_is_deployed() {
-    for (_, seeds) in chosen_seeds("majority:5..8,majority:42..44") {
+    for (_, seeds) in chosen_seeds("majority:6..8,majority:42..44") {
         assert!(sweep(seeds).contains_key("switch"));
     }
+}
+
+#[test]
+fn another_build_takes_over_from_a_sick_evaluator() {
+    assert!(sweep([4]).keys().any(|kind| kind.starts_with("lasting-")));
+}
+
+#[test]
+fn a_node_that_was_stopped_during_a_slow_call_becomes_ready() {
+    assert!(sweep([8]).contains_key("stop-in-call"));
+}
+
+#[test]
+fn the_rollback_of_a_bad_build_ends() {
+    assert!(sweep([5]).contains_key("bad-build"));
 }
 
 #[test]

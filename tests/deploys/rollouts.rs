@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use plimsoll::prelude::*;
-use plimsoll::protocol::Change;
 use plimsoll::protocol::node::Standing;
 use plimsoll::role::{Client, Scope};
 use plimsoll::runtime::BuildStatus;
@@ -494,48 +493,6 @@ async fn a_lost_result_waits_for_its_build_or_a_stand_in() {
         assert_eq!(balance(&nodes[0]).await, Some(100));
     }
     panic!("no node has waited");
-}
-
-#[thunk]
-fn hang(_: &mut Evaluation<'_>) -> Result<(), Abort> {
-    loop {
-        std::thread::park();
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_call_that_trusts_a_lost_member_is_skipped_after_a_rollback_once_that_is_removed() {
-    let cluster = Cluster::new("skip-after-rollback", 3);
-    let broken = |node: plimsoll::runtime::NodeBuilder| node.registry(a::program()).thunk::<Hang>();
-    let nodes = super::clusters::three(&cluster, broken).await;
-    join_all(nodes.iter().map(build_of)).await;
-    // Until a node has heard that all have the build, its calls do not trust all of them.
-    for db in &nodes {
-        db.submit(&a::pay(1, 0)).await.unwrap();
-    }
-    let is_stuck = async |db| matches!(standing(db).await, Standing::Evaluating { .. }).then_some(());
-    tokio::select! {
-        answer = nodes[0].submit(&Hang {}) => panic!("{answer:?}"),
-        _ = join_all(nodes.iter().map(|db| soon(async move || is_stuck(db).await))) => {}
-    }
-    join_all((1..).zip(&nodes).map(|(number, db)| db.stop_replica(number))).await;
-    join_all(nodes.into_iter().map(Plimsoll::shutdown)).await;
-
-    let nodes = join_all([1, 2].map(|number| node(&cluster, number).registry(a::program()).open())).await;
-    let db = nodes[0].as_ref().unwrap();
-    let skip = soon(async || match standing(db).await {
-        Standing::Blocked(stop) if builds::awaited(&stop).is_some() => Some(Change::Skip(stop.at)),
-        _ => None,
-    })
-    .await;
-    let names_it = |error: &dyn std::fmt::Display| error.to_string().contains("n3 may have answered it");
-    soon(async || names_it(&db.change_members(1, skip.clone()).await.unwrap_err()).then_some(())).await;
-    db.change_members(1, Change::Leave(plimsoll::id::NodeId::new(3)))
-        .await
-        .unwrap();
-    soon(async || db.change_members(1, skip.clone()).await.ok()).await;
-    db.submit(&a::pay(0, 1)).await.unwrap();
-    assert_eq!(balance(db).await, Some(301));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! A table's definition is deployed to nodes one at a time, while they write.
 
 use std::sync::RwLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use plimsoll::prelude::*;
@@ -45,9 +46,11 @@ impl<const BUILD: u8> Thunk for Join<BUILD> {
 
 /// Evaluation waits in [`Wait`] while this is locked.
 static HELD: RwLock<()> = RwLock::new(());
+static IS_WAITING: AtomicBool = AtomicBool::new(false);
 
 #[thunk(name = "members.wait", version = 1)]
 fn wait(_tx: &mut Evaluation<'_>) -> Result<(), Abort> {
+    IS_WAITING.store(true, Ordering::Relaxed);
     drop(HELD.read());
     Ok(())
 }
@@ -121,14 +124,21 @@ async fn a_node_passes_a_record_of_its_former_definition_that_the_others_evaluat
     first.shutdown().await;
     second.submit(&Join::<0>(0)).await.unwrap();
     let (held, waiting, former) = (HELD.write().unwrap(), wait(), Definition::from(PLAIN).thunk());
+    let is_held = || until("evaluation waits", async || IS_WAITING.load(Ordering::Relaxed));
     let restart = async {
+        is_held().await;
         tokio::time::sleep(Duration::from_millis(300)).await;
         let first = open(&cluster, 1, 1).await;
         tokio::time::sleep(Duration::from_secs(1)).await;
         drop(held);
         first
     };
-    let entering = second.submit_encoded(second.next_id(), former, Default::default());
+    let entering = async {
+        is_held().await;
+        second
+            .submit_encoded(second.next_id(), former, Default::default())
+            .await
+    };
     let (waited, entered, first) = tokio::join!(biased; second.submit(&waiting), entering, restart);
     assert!(waited.unwrap().timestamp < entered.unwrap().effective);
     assert_eq!(all(&first, PLAIN).await.len(), 1);

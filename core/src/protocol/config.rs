@@ -201,6 +201,12 @@ impl Profile {
         (first * (1 << failed.min(DOUBLINGS_MAX))).min(self.retransmit_max.max(first))
     }
 
+    /// The longest lead of any kind. Beyond half of `clock_offset_max`, others could take a promise
+    /// for that of a wrong clock. It must also stay well below the durable ceiling.
+    pub(crate) fn lead_max(&self) -> Duration {
+        (self.clock_offset_max / 2).min(self.ceiling_ahead / 4)
+    }
+
     /// The longest time between two frames of an active node. It stays far below the silence after
     /// which other nodes suspect this one.
     pub(crate) fn active_pause(&self) -> Duration {

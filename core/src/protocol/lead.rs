@@ -19,12 +19,6 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// A round trip is remembered for at least this long, and for twice as long at most.
 const KEPT_FOR: Duration = Duration::from_secs(2);
 
-/// The longest lead of any kind. Beyond half of `clock_offset_max`, others could take a promise for
-/// that of a wrong clock. It must also stay well below the durable ceiling.
-pub(super) fn lead_max(profile: &Profile) -> Duration {
-    (profile.clock_offset_max / 2).min(profile.ceiling_ahead / 4)
-}
-
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Lead {
     /// A coordinator without a lead would hold the others back by theirs, so all must be able to.
@@ -88,7 +82,7 @@ impl Lead {
         let reaches_majority =
             |trip: &Duration| trips().filter(|other| other <= trip).count() >= majority(members.len());
         if let Some(trip) = trips().filter(reaches_majority).min() {
-            self.standing = Duration::from_millis(trip.as_millis() as u64 / 2).min(lead_max(profile));
+            self.standing = Duration::from_millis(trip.as_millis() as u64 / 2).min(profile.lead_max());
         }
     }
 }

@@ -9,13 +9,11 @@
 //! the first transaction after it gets a timestamp that lies ahead. The next promises of the other
 //! coordinators reach that timestamp, so it takes one round trip more at most. The promise says how
 //! far ahead of the clock it lies, so other nodes do not take it for the reading of a clock.
-//! So does a promise with the [standing lead](super::lead), which is never longer than that of
-//! parking.
+//! So does a promise with the standing lead, which is never longer than that of parking.
 
 use std::time::Duration;
 
 use super::config::Profile;
-use super::lead::lead_max;
 use crate::time::{Hlc, Monotonic, WallTime};
 
 /// A coordinator counts as needed for this many times `active_for` after its last client: 10 s.
@@ -50,7 +48,7 @@ impl Parking {
     /// other coordinator has any.
     pub(crate) fn lead(&self, now: Monotonic, profile: &Profile) -> Option<Duration> {
         let is_parked = self.needed_until <= now && now < self.others_until;
-        is_parked.then(|| lead_max(profile))
+        is_parked.then(|| profile.lead_max())
     }
 
     /// Notes a promise. Returns how far it deliberately lies ahead of the clock, in milliseconds.

@@ -7,7 +7,6 @@
 
 use super::super::decree::Decree;
 use super::super::evaluation::Limit;
-use super::super::lead::lead_max;
 use super::super::message::{Decided, Message};
 use super::super::pacing::Pacing;
 use super::super::reconfiguration::Progress;
@@ -362,7 +361,7 @@ impl GroupState {
         if succession.compares_streams(&process.liveness, now.monotonic) {
             // The promises of a group that rests are late on purpose.
             let counts = u32::from(!self.links.schedule.is_resting());
-            let (streams, parked) = (self.epochs.period.streams(), lead_max(&self.config.profile));
+            let (streams, parked) = (self.epochs.period.streams(), self.config.profile.lead_max());
             let lead_of = |node| {
                 let ahead = streams.get(&node).map(Stream::ahead);
                 ahead

@@ -82,7 +82,7 @@ impl Layer {
     }
 
     /// [Touches](crate::store::touch) the newest versions of `keys`, and removes the keys that were
-    /// found from the list. Now and then it overlooks one.
+    /// found from the list.
     pub(super) fn fetch(&self, keys: &mut Vec<&Key>) {
         let hashes: Vec<u64> = keys.iter().map(|key| self.chains.hasher().hash_one(key)).collect();
         // To compare the keys here would wait for each of them in turn.
@@ -90,7 +90,9 @@ impl Layer {
         let entries: Vec<_> = hashes.iter().map(likely).collect();
         self.touch(entries.iter().flatten());
         let mut entries = entries.into_iter();
-        keys.retain(|key| entries.next().flatten().is_none_or(|(found, _)| found != *key));
+        // Which of two like hashes comes first depends on the hasher's seed, and must not show.
+        let is_other = |key: &Key, found: &Key| found != key && !self.chains.contains_key(key);
+        keys.retain(|key| entries.next().flatten().is_none_or(|(found, _)| is_other(key, found)));
     }
 
     /// Touches what a write of `keys` will look at first.

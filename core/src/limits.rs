@@ -453,3 +453,6 @@ pub const QUERY_COST_MAX: u64 = 4 * EVALUATION_COST_MAX;
 /// Live queries of a handle and its clones, and so of a node's HTTP API. Equal ones count once.
 /// Beyond: a further one is refused.
 pub const LIVE_QUERIES_MAX: usize = 20_000;
+
+/// The bytes of its writes in other groups that a runner remembers, for start values.
+pub(crate) const REMEMBERED_BYTES_MAX: usize = 8 << 20;

@@ -8,7 +8,10 @@
 //! The worker does that in timestamp order as always: outcomes, digests and versions know nothing
 //! of the schedule. Threads are the caller's part. Tests: `tests/pipeline.rs`.
 
+mod links;
 mod writers;
+
+pub(crate) use links::Link;
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -25,6 +28,7 @@ use crate::store::Portion;
 use crate::thunk::{Resolve, Wrapped};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Footprint, Record, Transaction, Versioned};
+use links::Early;
 use writers::{Writers, within};
 
 /// The record that has its turn and those behind it, as far as they were added.
@@ -32,9 +36,11 @@ use writers::{Writers, within};
 pub struct Schedule {
     /// Ascending.
     slots: VecDeque<Slot>,
-    /// The records that can be evaluated now.
+    /// The records that can be evaluated now, or can give their start values.
     ready: BTreeSet<Timestamp>,
     writers: Writers,
+    /// The same for the keys of other groups, among the links that this replica runs.
+    foreign: Writers,
     /// For each id, the last record that concerns it, if that record is not applied.
     namesakes: BTreeMap<TransactionId, Timestamp>,
     /// For each key, the records that have written it and are not applied, ascending.
@@ -64,6 +70,9 @@ struct Slot {
     at: Timestamp,
     record: Arc<Record>,
     is_open: bool,
+    /// Whether it is a link that this replica runs, or one that another group does.
+    is_run_here: bool,
+    early: Option<Box<Early>>,
     /// For how many earlier records it still waits.
     waits_for: usize,
     /// The records that wait for its evaluation.
@@ -125,15 +134,18 @@ impl Schedule {
     /// Adds the record that follows the last one. It must not be an open transaction, whose writes
     /// are not known.
     pub fn add(&mut self, at: Timestamp, record: Arc<Record>) {
-        self.add_as(at, record, Role::Declared);
+        self.add_as(at, record, Role::Declared, None);
     }
 
     /// Makes this the schedule of one group among several.
     pub(super) fn seat(&mut self, group: GroupId, layout: &Arc<Layout>) {
-        self.writers.seat.get_or_insert_with(|| (group, Arc::clone(layout)));
+        if self.writers.seat.is_none() {
+            self.writers.seat = Some((group, Arc::clone(layout)));
+            (self.foreign.seat, self.foreign.is_foreign) = (self.writers.seat.clone(), true);
+        }
     }
 
-    pub(crate) fn add_as(&mut self, at: Timestamp, record: Arc<Record>, role: Role) {
+    pub(crate) fn add_as(&mut self, at: Timestamp, record: Arc<Record>, role: Role, link: Option<Link>) {
         assert!(self.last().is_none_or(|last| last < at), "{at} is added out of order");
         let transaction = &record.transaction;
         let none = Footprint::new();
@@ -142,8 +154,15 @@ impl Schedule {
         } else {
             &transaction.footprint
         };
-        let is_open = role == Role::Open;
-        let writers = self.writers.add(at, footprint, is_open);
+        let (is_open, is_run_here) = (role == Role::Open, link == Some(Link::Run));
+        let unsettled = match link {
+            Some(Link::RunBy(runner)) => Some((runner, self.unsettled(footprint))),
+            Some(Link::Run) | None => None,
+        };
+        let mut writers = self.writers.add(at, footprint, is_open);
+        if is_run_here {
+            writers.extend(self.foreign.add(at, &transaction.footprint, false));
+        }
         let namesakes: BTreeSet<Timestamp> = names(transaction)
             .filter_map(|id| self.namesakes.insert(id, at))
             .filter(|before| *before != at)
@@ -159,13 +178,16 @@ impl Schedule {
             self.slot(*namesake).expect("it is not taken in").followers.push(at);
         }
         let waits_for = writers.len() + namesakes.len();
-        if waits_for == 0 {
+        let early = unsettled.map(|unsettled| self.early(unsettled, writers.iter(), namesakes.len()));
+        if waits_for == 0 || early.as_ref().is_some_and(|early| !early.is_blocked()) {
             self.ready.insert(at);
         }
         self.slots.push_back(Slot {
             at,
             record,
             is_open,
+            is_run_here,
+            early,
             waits_for,
             readers: Vec::new(),
             followers: Vec::new(),
@@ -207,9 +229,12 @@ impl Schedule {
         let slot = self.slot(at).expect("it is not taken in before it was evaluated");
         slot.stage = Stage::Evaluated(Box::new(computed));
         let (record, readers) = (Arc::clone(&slot.record), std::mem::take(&mut slot.readers));
-        let is_open = slot.is_open;
-        self.writers.remove(at, &record.transaction.footprint, is_open);
-        self.release(readers);
+        let (kind, runner) = (
+            (slot.is_open, slot.is_run_here),
+            slot.early.as_ref().map(|early| early.runner),
+        );
+        self.remove_writer(at, &record.transaction.footprint, kind);
+        self.release(readers, runner);
     }
 
     /// Gives back a record that was [taken](Schedule::take) and cannot be evaluated before its
@@ -217,6 +242,13 @@ impl Schedule {
     pub fn leave(&mut self, at: Timestamp) {
         if let Some(slot) = self.slot(at) {
             slot.stage = Stage::Planned;
+            if slot
+                .early
+                .as_mut()
+                .is_some_and(|early| std::mem::take(&mut early.is_due))
+            {
+                self.ready.insert(at);
+            }
         }
     }
 
@@ -252,6 +284,8 @@ impl Schedule {
             at: passed,
             record,
             is_open,
+            is_run_here,
+            early,
             readers,
             followers,
             stage,
@@ -264,7 +298,7 @@ impl Schedule {
             }
         } else {
             // The worker has evaluated it in its turn.
-            self.writers.remove(passed, &record.transaction.footprint, is_open);
+            self.remove_writer(passed, &record.transaction.footprint, (is_open, is_run_here));
         }
         self.order.take_if(|order| *order == passed);
         for id in names(&record.transaction) {
@@ -274,8 +308,8 @@ impl Schedule {
                 last.remove();
             }
         }
-        self.release(readers);
-        self.release(followers);
+        self.release(readers, early.map(|early| early.runner));
+        self.release(followers, None);
         match stage {
             Stage::Evaluated(computed) => Some(*computed),
             Stage::Planned | Stage::Running => None,
@@ -307,14 +341,27 @@ impl Schedule {
         self.order.is_none() && !query.keys.iter().any(is_written) && !query.ranges.iter().any(is_any_written)
     }
 
-    /// Each of these waits for one record less.
-    fn release(&mut self, waiting: Vec<Timestamp>) {
+    /// Each of these waits for one record less. If that was a link, `runner` has run it elsewhere.
+    fn release(&mut self, waiting: Vec<Timestamp>, runner: Option<GroupId>) {
         for at in waiting {
             let slot = self.slot(at).expect("a record that waits is not taken in");
             slot.waits_for -= 1;
-            if slot.waits_for == 0 {
-                self.ready.insert(at);
+            let was_blocker = slot.early.as_ref().is_some_and(|early| Some(early.runner) != runner);
+            match (&mut slot.early, &slot.stage) {
+                _ if slot.waits_for > 0 => {}
+                (Some(early), Stage::Running) => early.is_due = true,
+                _ => _ = self.ready.insert(at),
             }
+            if was_blocker {
+                self.unblock(at);
+            }
+        }
+    }
+
+    fn remove_writer(&mut self, at: Timestamp, footprint: &Footprint, (is_open, is_run_here): (bool, bool)) {
+        self.writers.remove(at, footprint, is_open);
+        if is_run_here {
+            self.foreign.remove(at, footprint, false);
         }
     }
 

@@ -76,9 +76,10 @@ impl Claim {
 
     /// Removes the claims and the runner, which a client's guards could name like any keys.
     pub(crate) fn strip(footprint: &mut Footprint) {
+        let names_runner = |key: &Key| matches!(Mark::of(key), Some(Mark::Runner(_) | Mark::Chain(_)));
         footprint
             .reads
-            .retain(|key| !key.as_bytes().starts_with(&CLAIM) && !matches!(Mark::of(key), Some(Mark::Runner(_))));
+            .retain(|key| !key.as_bytes().starts_with(&CLAIM) && !names_runner(key));
     }
 
     /// Whether it has a key of its group that lies in `partition`.

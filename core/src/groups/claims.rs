@@ -72,6 +72,12 @@ impl Claims {
         self.seen = touched.and(&self.seen);
     }
 
+    /// What it is expected to touch, if a runner in any group would need no more than these keys.
+    pub(crate) fn keys(&self) -> Option<&Footprint> {
+        let is_wide = |(_, region): &(GroupId, Region)| matches!(region, Region::Prefix(_));
+        Some(&self.seen).filter(|_| !self.regions.keys().any(is_wide))
+    }
+
     pub(crate) fn add_partition(&mut self, map: &GroupMap, hash: u64) {
         self.claim(map.owner_of_partition(hash), Region::Partition(hash), Mode::Both);
     }

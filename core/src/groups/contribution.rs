@@ -53,6 +53,15 @@ impl Contribution {
         }
     }
 
+    /// A hash of the versions that it has of the keys that `counts` picks.
+    pub(crate) fn hash_where(&self, counts: impl Fn(&Key) -> bool) -> u64 {
+        let Self::Values(values) = self else { return 0 };
+        let picked = values.0.iter().filter(|(key, _)| counts(key));
+        picked.fold(0, |hash, (_, found)| {
+            xxh3_64_with_seed(found.value.as_bytes(), hash ^ found.timestamp.hlc.bits())
+        })
+    }
+
     /// About how many bytes it takes in memory and in a frame.
     pub(crate) fn weight(&self) -> usize {
         match self {
@@ -74,25 +83,23 @@ impl Given {
         self.contribution()?.note()
     }
 
+    /// Whether it only stands in for a contribution that is still to be made.
+    pub(crate) fn is_start(&self) -> bool {
+        matches!(self.note(), Some(Note::Starts(_)))
+    }
+
     /// A hash of the versions that it has of the keys that `footprint` names.
     pub(crate) fn hash_of(&self, footprint: &Footprint) -> u64 {
-        let Some(Contribution::Values(values)) = self.contribution() else {
-            return 0;
-        };
-        let named = values
-            .0
-            .iter()
-            .filter(|(key, _)| footprint.may_write(key) || footprint.reads.binary_search(key).is_ok());
-        named.fold(0, |hash, (_, found)| {
-            xxh3_64_with_seed(found.value.as_bytes(), hash ^ found.timestamp.hlc.bits())
-        })
+        let is_named = |key: &Key| footprint.may_write(key) || footprint.reads.binary_search(key).is_ok();
+        self.contribution().map_or(0, |given| given.hash_where(is_named))
     }
 
     /// Whether it takes the place of what the same group has given before. They may come in any
     /// order.
     pub(crate) fn replaces(&self, known: &Self) -> bool {
         match (known.note(), self.note()) {
-            (Some(Note::Ran(_)), _) => false,
+            (Some(Note::Ran(_)), _) | (_, Some(Note::Starts(_))) => false,
+            (Some(Note::Starts(_)), _) => true,
             (Some(known), Some(note)) => !known.includes(note),
             (Some(Note::Asks(_)), None) => true,
             (_, note) => {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::map::{GroupMap, GroupsError};
-use super::planted::GroupBug;
+use super::planted::{ChainBug, GroupBug};
 use super::seating::Seating;
 use super::set::GroupSet;
 use crate::codec;
@@ -28,6 +28,7 @@ pub struct Layout {
     /// Only with zones can the members change.
     seating: Option<Arc<Seating>>,
     bug: Option<GroupBug>,
+    pub(crate) chain_bug: Option<ChainBug>,
 }
 
 impl Layout {
@@ -58,6 +59,7 @@ impl Layout {
             is_uniform,
             seating: None,
             bug: None,
+            chain_bug: None,
         })
     }
 
@@ -119,6 +121,7 @@ impl Layout {
             is_uniform: false,
             seating: Some(Arc::clone(seating)),
             bug: self.bug,
+            chain_bug: self.chain_bug,
         }
     }
 
@@ -185,6 +188,11 @@ impl Layout {
     /// Whether every node is a member of every group for good, as in an embedded database.
     pub fn is_uniform(&self) -> bool {
         self.is_uniform
+    }
+
+    /// Whether contributions may have to travel, because some node lacks some group.
+    pub(crate) fn is_spread(&self) -> bool {
+        self.members.iter().any(|list| list.len() < self.nodes.len())
     }
 
     /// The members of all groups, and those that have just left one, ascending.

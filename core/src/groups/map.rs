@@ -162,6 +162,11 @@ impl GroupMap {
         self.from(key)[0].owner(key)
     }
 
+    /// Whether a write of `key` concerns only its owner, and gives no order to an executor.
+    pub(crate) fn is_row(&self, key: &Key) -> bool {
+        !key.is_system() && !self.is_for_all(key) && !key.as_bytes().starts_with(job::OWN_PREFIX.as_bytes())
+    }
+
     /// Whether a transaction that is open in `group` may touch `key`.
     #[doc(hidden)]
     pub fn is_in(&self, group: GroupId, key: &Key) -> bool {

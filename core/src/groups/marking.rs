@@ -69,18 +69,22 @@ impl Layout {
         transaction.footprint.len() <= FOOTPRINT_KEYS_MAX && encoded_len(transaction) <= RECORD_BYTES_MAX
     }
 
-    /// Gives a transaction without declared keys the footprint of these claims.
-    pub(crate) fn mark_claims(&self, transaction: &mut Transaction, claims: &mut Claims) {
+    /// Gives a transaction without declared keys the footprint of these claims. With a `chain`, that
+    /// group runs it.
+    pub(crate) fn mark_claims(&self, transaction: &mut Transaction, claims: &mut Claims, chain: Option<GroupId>) {
         let (map, Header { call, mark: build, .. }) = (self.map(), Header::of(transaction));
         let home = self.home_by_id(transaction.id, call.long(), || claims.groups(map));
         let (runner, holds) = (
-            claims.runner(map, home),
+            chain.unwrap_or_else(|| claims.runner(map, home)),
             call.long().is_some_and(|one| one.holder.is_some()),
         );
         loop {
             transaction.footprint = self
                 .with_reservations(claims.footprint(map, runner), None, holds)
                 .read(Mark::Home(home).key());
+            if chain.is_some() {
+                transaction.footprint = std::mem::take(&mut transaction.footprint).read(Mark::Chain(runner).key());
+            }
             build.inspect(|build| build.put(&mut transaction.footprint));
             if Self::fits(transaction) || !claims.shorten(map) {
                 return;
@@ -112,6 +116,20 @@ impl Layout {
                 Claim::strip(&mut transaction.footprint);
             }
         }
+    }
+
+    /// Makes a transaction with declared keys a link in the chain of `runner`, and returns whether it
+    /// has room for that. Its home must follow from its id, since the runner would change any other.
+    pub(crate) fn mark_chain(&self, transaction: &mut Transaction, runner: GroupId) -> bool {
+        let home = Route::of(transaction, self.map()).home;
+        let marks = [Mark::Home(home), Mark::Runner(runner), Mark::Chain(runner)];
+        let marked = transaction.footprint.clone().read_all(marks.map(Mark::key));
+        let unmarked = std::mem::replace(&mut transaction.footprint, marked);
+        let fits = Self::fits(transaction);
+        if !fits {
+            transaction.footprint = unmarked;
+        }
+        fits
     }
 
     fn home_by_id(&self, id: TransactionId, wrapped: Option<&Wrapped>, touched: impl FnOnce() -> GroupSet) -> GroupId {

@@ -14,7 +14,7 @@ mod map;
 mod marking;
 mod note;
 mod pairs;
-mod planted;
+pub(crate) mod planted;
 mod rule;
 mod seating;
 mod set;
@@ -32,6 +32,7 @@ pub use map::{GroupMap, GroupsError};
 pub(crate) use note::{Fetch, Fetches, Note, Ran};
 #[doc(hidden)]
 pub use pairs::{Mismatch, PairSum};
+pub(crate) use planted::ChainBug;
 #[doc(hidden)]
 pub use planted::GroupBug;
 pub use rule::Rule;

@@ -8,6 +8,7 @@ use crate::encoding::{Decode, Encode};
 use crate::id::GroupId;
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::thunk::Portion;
+use crate::time::Timestamp;
 use crate::transaction::Outcome;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
@@ -27,6 +28,9 @@ pub(crate) enum Note {
         count: usize,
         bytes: Value,
     },
+    /// The values are start values (H-1): records of the runner may still change these keys, from
+    /// these times on.
+    Starts(Vec<(Key, Timestamp)>),
 }
 
 /// The result of a thunk, for the groups that have not run it.
@@ -52,6 +56,13 @@ pub(crate) struct Fetch {
 /// same at every replica.
 pub(crate) type Fetches = BTreeMap<GroupId, Vec<Fetch>>;
 
+impl Ran {
+    /// Whether the thunk has run on other values than those that `partner` has given unasked.
+    pub(crate) fn contradicts(&self, partner: GroupId, hash: u64) -> bool {
+        self.inputs.iter().any(|input| input.0 == partner && input.1 != hash)
+    }
+}
+
 impl Fetch {
     pub(crate) fn portion(&self) -> Portion {
         Portion {
@@ -67,7 +78,7 @@ impl Note {
         match self {
             Self::Asks(fetches) | Self::Ran(Ran { fetches, .. }) => fetches.get(&group).map_or(&[], Vec::as_slice),
             Self::Answers { fetches, .. } => fetches,
-            Self::Piece { .. } => &[],
+            Self::Piece { .. } | Self::Starts(_) => &[],
         }
     }
 
@@ -87,7 +98,7 @@ impl Note {
         match self {
             Self::Asks(fetches) => fetches.values().map(Vec::len).sum(),
             Self::Answers { fetches, .. } => fetches.len(),
-            Self::Ran(_) | Self::Piece { .. } => usize::MAX,
+            Self::Ran(_) | Self::Piece { .. } | Self::Starts(_) => usize::MAX,
         }
     }
 }

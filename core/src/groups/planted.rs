@@ -46,3 +46,24 @@ impl GroupBug {
     /// All of them.
     pub const ALL: &[Self] = <Self as strum::VariantArray>::VARIANTS;
 }
+
+/// A rule of start values that is left out. [`GroupBug`] is released, and cannot grow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, strum::EnumString, strum::VariantArray)]
+#[strum(serialize_all = "kebab-case")]
+pub enum ChainBug {
+    /// A partner gives start values although a record of another runner may change them.
+    OtherRunner,
+    /// A runner also uses its writes from before the start value.
+    SinceIgnored,
+    /// A runner does not wait for its earlier records that may write the key.
+    RunnerHasty,
+    /// A runner remembers nothing, and takes that to mean that it has not written.
+    WritesForgotten,
+    /// A runner also uses the writes of later records.
+    LaterWrite,
+}
+
+impl ChainBug {
+    /// All of them.
+    pub const ALL: &[Self] = <Self as strum::VariantArray>::VARIANTS;
+}

@@ -1,7 +1,8 @@
 //! What shells and models need of partitions and claims.
 
 pub use crate::groups::implied::{implied_rules, rule_mistake};
-use crate::groups::{Claims, Layout};
+pub use crate::groups::planted::ChainBug;
+use crate::groups::{Claims, Given, Layout, Note};
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Key, Value};
 use crate::record::{Header, Route};
@@ -65,7 +66,29 @@ pub fn claim(layout: &Layout, transaction: &mut Transaction, touched: Footprint,
     for (number, key) in missed.iter().enumerate() {
         claims.widen(layout.map(), key, number == 0);
     }
-    layout.mark_claims(transaction, &mut claims);
+    layout.mark_claims(transaction, &mut claims, None);
+}
+
+/// Plants a bug in every node with this layout.
+pub fn plant(layout: &mut Layout, bug: ChainBug) {
+    layout.chain_bug = Some(bug);
+}
+
+/// For how many keys a runner has to look up its own writes, if these are start values.
+pub fn start_values_in(given: &Given) -> Option<usize> {
+    match given.note()? {
+        Note::Starts(unsettled) => Some(unsettled.len()),
+        _ => None,
+    }
+}
+
+/// How many writes in other groups `group` may have to remember of a transaction.
+pub fn remembered_of(layout: &Layout, group: GroupId, Transaction { footprint, .. }: &Transaction) -> usize {
+    let is_foreign = |key: &&Key| layout.map().owner(key) != group;
+    match Route::is_link(footprint, group) {
+        true => footprint.writes.iter().filter(is_foreign).count(),
+        false => 0,
+    }
 }
 
 /// Gives the cache of a group's state another size.

@@ -93,12 +93,28 @@ impl<'a> Trust<'a> {
     pub(crate) fn of(footprint: &'a Footprint) -> Self {
         Marked::tail_of(footprint).and_then(Self::parse).unwrap_or(Self::All)
     }
+
+    /// Makes this the trust of a transaction, if it names a build.
+    #[cold]
+    pub(crate) fn give_to(self, transaction: &mut Transaction) {
+        let footprint = Build::of(transaction).map(|_| &mut transaction.footprint);
+        if let Some(footprint) = footprint {
+            Marked::take(footprint).expect("it names a build").put(footprint);
+            self.put(footprint);
+        }
+    }
 }
 
 impl Footprint {
     /// The reads without the mark of a build, which belongs to no group and counts for no limit.
     pub(crate) fn unmarked_reads(&self) -> &[Key] {
         &self.reads[..self.reads.len() - usize::from(Marked::of(self).is_some())]
+    }
+
+    /// The single keys that it reads or writes, each once.
+    pub(crate) fn named(&self) -> impl Iterator<Item = &Key> + Clone {
+        let read = self.unmarked_reads().iter().filter(|key| !self.may_write(key));
+        read.chain(&self.writes)
     }
 }
 
@@ -120,6 +136,8 @@ pub(crate) enum Mark {
     Open(GroupId),
     /// This group alone runs the thunk, and the others apply its result (P-8).
     Runner(GroupId),
+    /// The record is a link in a chain of this runner, which gets start values for it (H-1).
+    Chain(GroupId),
     /// Every group takes part, and later records wait until it is applied.
     Everywhere,
     /// The reservations of this group's keys.
@@ -134,6 +152,7 @@ impl Mark {
             Self::Home(group) => (b'h', group),
             Self::Open(group) => (b'o', group),
             Self::Runner(group) => (b'x', group),
+            Self::Chain(group) => (b'y', group),
             Self::Everywhere => (b'e', GroupId::FIRST),
             Self::Reservations(group) => (b'r', group),
             Self::UsesId => (b'u', GroupId::FIRST),
@@ -150,6 +169,7 @@ impl Mark {
             b'h' => Some(Self::Home(group)),
             b'o' => Some(Self::Open(group)),
             b'x' => Some(Self::Runner(group)),
+            b'y' => Some(Self::Chain(group)),
             b'e' => Some(Self::Everywhere),
             b'r' => Some(Self::Reservations(group)),
             b'u' => Some(Self::UsesId),

@@ -23,6 +23,6 @@ pub use skipped::Skipped;
 pub use stamp::stamp;
 pub(crate) use submitted::{Kind, Submitted};
 pub use submitted::{content_of, unwrapped};
-pub(crate) use trust::Trust;
+pub(crate) use trust::{Trust, Trusted};
 pub use wrapped::Wrapped;
 pub(crate) use wrapped::{Declaration, Keys, Retry, Stages};

@@ -4,6 +4,7 @@
 use super::marks::Mark;
 use crate::groups::{Claim, GroupMap, GroupSet};
 use crate::id::GroupId;
+use crate::key::Key;
 use crate::thunk::{Order, Resolve};
 use crate::transaction::{Footprint, Transaction};
 
@@ -42,7 +43,7 @@ impl Route {
                     evaluators = scanned.chain(claimed).fold(evaluators.with(group), GroupSet::with);
                 }
                 Mark::Everywhere => evaluators = map.all(),
-                Mark::Reservations(_) | Mark::UsesId => {}
+                Mark::Chain(_) | Mark::Reservations(_) | Mark::UsesId => {}
             }
         }
         // A guarded record of the release before has no mark. It touches the key of the
@@ -90,6 +91,12 @@ impl Route {
             Mark::Runner(group) => Some(group),
             _ => None,
         })
+    }
+
+    /// Whether a record of this runner is a link of its chain. Keys of the system get no start
+    /// values, so their writers are none.
+    pub(crate) fn is_link(footprint: &Footprint, runner: GroupId) -> bool {
+        Mark::Chain(runner).is_in(footprint) && !footprint.writes.last().is_some_and(Key::is_system)
     }
 
     /// The groups in which the thunk runs.

@@ -1,8 +1,10 @@
 //! Which members may apply the result of a record as soon as they have it.
 //!
 //! Any other member *holds* the result until a majority has it. So a record can be voided without
-//! the members that it does not trust. The node that admits a call chooses, and writes its choice
+//! the members that it does not trust. The node that issues a record chooses, and writes its choice
 //! behind the [mark](super::marks::Marked) of the build. Safety does not depend on that choice.
+
+use std::collections::BTreeSet;
 
 use crate::id::{GroupId, NodeId};
 use crate::key::Key;
@@ -19,6 +21,33 @@ pub(crate) enum Trust<'a> {
     AllBut(&'a [[u8; 4]]),
     /// This group runs the record, and no majority of it was live with the record's build.
     Nobody(GroupId),
+}
+
+/// Whom the new records of a node trust.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Trusted {
+    /// The members that are down, cannot evaluate, or are about to stop.
+    pub(crate) absent: Vec<[u8; 4]>,
+    /// The groups in which no majority is live with this node's build.
+    pub(crate) without_majority: BTreeSet<GroupId>,
+    /// Those of them in which none is live at all. Their calls wait, as they could not commit anyway.
+    pub(crate) awaited: BTreeSet<GroupId>,
+}
+
+impl Trusted {
+    #[inline]
+    pub(crate) fn are_all(&self) -> bool {
+        self.absent.is_empty() && self.without_majority.is_empty()
+    }
+
+    /// The trust of a record that `runner` runs, or else several groups.
+    pub(crate) fn by(&self, runner: Option<GroupId>) -> Trust<'_> {
+        match runner {
+            Some(group) if self.without_majority.contains(&group) => Trust::Nobody(group),
+            _ if self.absent.is_empty() => Trust::All,
+            _ => Trust::AllBut(&self.absent),
+        }
+    }
 }
 
 impl<'a> Trust<'a> {

@@ -89,6 +89,9 @@ impl Level {
     /// Runs that take the next batch of a built-in job, so that several can be under way.
     pub(crate) const CHAINED_BATCHES: Self = Self(6);
 
+    /// Calls with hot keys get one runner, to which partners give start values.
+    pub(crate) const START_VALUES: Self = Self(6);
+
     /// The name of the thunk that raises a cluster's level.
     #[doc(hidden)]
     pub const THUNK: &'static str = "plimsoll.level";

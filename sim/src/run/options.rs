@@ -4,7 +4,7 @@
 use plimsoll::thunk::Registry;
 use plimsoll_core::internal::builds::set_build;
 use plimsoll_workload::random::Seed;
-use plimsoll_workload::{FurtherWorkload, WorkloadConfig, WorkloadKind, registry_for};
+use plimsoll_workload::{Arrivals, Distribution, FurtherWorkload, WorkloadConfig, WorkloadKind, registry_for};
 
 use crate::scenario::{ClientKind, Layout, Scenario, SwarmWorld};
 use crate::world::sickness::make_room_for_sickness;
@@ -26,6 +26,9 @@ const READS_SHARE: f64 = 0.9;
 /// Ticks dominate the cost of simulating groups, so their short load gets this many times the clients.
 const GROUPS_CLIENTS_FACTOR: usize = 5;
 
+/// The share of the seeds with groups that have hot keys.
+const SKEW: f64 = 0.5;
+
 /// How a scenario is run. The default is what [`run`](super::run) does.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Options {
@@ -41,8 +44,8 @@ pub enum Features {
     /// Calls are wrapped, stamped and marked with a build, as in a new cluster.
     #[default]
     Current,
-    /// The seed draws old records, live queries, the kind of client and a fault that lasts. Progress is
-    /// judged for each group and node.
+    /// The seed draws old records, live queries, hot keys, the kind of client and a fault that lasts.
+    /// Progress is judged for each group and node.
     Drawn,
     /// Old records and no build, for seeds that tests have pinned for the trace that they give.
     Pinned,
@@ -94,6 +97,13 @@ impl Options {
             }
             if drawn.world.groups.is_some() {
                 drawn.workload.clients_per_region *= GROUPS_CLIENTS_FACTOR;
+                // Hot keys and hasty clients let calls join chains.
+                let mut random = Seed(seed).stream("swarm.skew");
+                if random.chance(SKEW) {
+                    let (theta, think_ms) = (0.9 + 0.6 * random.unit(), 20.0 * random.unit());
+                    drawn.workload.distribution = Distribution::Zipf { theta };
+                    drawn.workload.arrivals = Arrivals::Closed { think_ms };
+                }
             }
         }
         drawn

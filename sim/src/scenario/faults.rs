@@ -5,6 +5,7 @@ use std::fmt;
 use plimsoll::driver::SpeculationBug;
 use plimsoll::groups::GroupBug;
 use plimsoll::protocol::Bug;
+use plimsoll_core::internal::groups::ChainBug;
 use serde::{Deserialize, Serialize};
 
 /// The faults of a run. Each probability is drawn separately for every frame.
@@ -73,6 +74,11 @@ impl FaultsConfig {
 
     /// The bug in the rules between groups that is planted.
     pub fn group_bug(&self) -> Option<GroupBug> {
+        self.bug.as_deref()?.parse().ok()
+    }
+
+    /// The bug in the rules of start values that is planted.
+    pub(crate) fn chain_bug(&self) -> Option<ChainBug> {
         self.bug.as_deref()?.parse().ok()
     }
 

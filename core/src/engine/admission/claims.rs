@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::contention::Contention;
 use super::homes::is_by_id;
 use crate::engine::call::Answer;
 use crate::engine::context::Context;
@@ -33,6 +34,7 @@ pub(crate) struct Claiming {
     /// The calls that are ready for their next dry run or record.
     due: VecDeque<RequestId>,
     history: BTreeMap<ThunkId, MissHistory>,
+    contention: Contention,
 }
 
 #[derive(Debug)]
@@ -128,17 +130,21 @@ impl Claiming {
         }
         // Built-in thunks are alike in all builds, and their records hold what they write.
         if cx.level() >= Level::CLAIMS && submitted.is_declared_by_program() {
+            let (layout, mut chain) = (cx.host.layout(), None);
             if is_by_id(cx, transaction.id) == Some(true) {
-                cx.host.layout().mark_home(&mut transaction);
+                layout.mark_home(&mut transaction);
+                chain = self.contention.runner(cx, &transaction.footprint);
             }
-            cx.host.layout().mark_runner(&mut transaction);
+            if !chain.is_some_and(|runner| layout.mark_chain(&mut transaction, runner)) {
+                layout.mark_runner(&mut transaction);
+            }
         }
         Some(transaction)
     }
 
     /// Also returns the oldest snapshot for a dry run, if the call needs one.
     fn first_claims(
-        &self,
+        &mut self,
         cx: &Context,
         transaction: &Transaction,
         submitted: &Submitted<'_>,
@@ -160,7 +166,9 @@ impl Claiming {
                 // Across groups, a dry run saves fetches that other transactions would wait for.
                 let is_local = !named.is_empty()
                     && claims.groups(map).len() == 1
-                    && history.is_none_or(|history| history.strays == 0);
+                    && history.is_none_or(|history| history.strays == 0)
+                    // A call can join a chain only with its keys.
+                    && (job.is_some() || !named.iter().any(|hash| self.contention.is_hot_partition(cx, *hash)));
                 // A job that crashes the process in its dry run leaves no record that could be
                 // skipped. So the next process submits it without one.
                 let untried = job.filter(|_| history.is_none() && !is_local);
@@ -183,7 +191,7 @@ impl Claiming {
         let call = self.calls.get_mut(&request).expect("a call that is due has not ended");
         let step = match call.tries_from.take() {
             Some(oldest) => ClaimStep::DryRun(oldest, call.for_dry_run(cx.level())),
-            None => ClaimStep::Submit(call.with_claims(cx, self.history.get_mut(&call.thunk))),
+            None => ClaimStep::Submit(call.with_claims(cx, self.history.get_mut(&call.thunk), &mut self.contention)),
         };
         Some((request, step))
     }
@@ -260,7 +268,12 @@ impl ClaimedCall {
         tried
     }
 
-    fn with_claims(&mut self, cx: &Context, history: Option<&mut MissHistory>) -> Transaction {
+    fn with_claims(
+        &mut self,
+        cx: &Context,
+        history: Option<&mut MissHistory>,
+        contention: &mut Contention,
+    ) -> Transaction {
         let (layout, claims) = (cx.host.layout(), &mut self.claims);
         if let Some(MissHistory { lessons, strays, .. }) = history {
             let missed = self.missed.take();
@@ -276,7 +289,10 @@ impl ClaimedCall {
             });
         }
         let mut transaction = self.transaction.clone();
-        layout.mark_claims(&mut transaction, claims);
+        // A fetch waits for all earlier writers, so a call that may need one gains nothing.
+        let keys = claims.keys().filter(|_| self.was_tried && self.misses == 0);
+        let chain = keys.and_then(|keys| contention.runner(cx, keys));
+        layout.mark_claims(&mut transaction, claims, chain);
         transaction
     }
 }

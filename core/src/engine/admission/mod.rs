@@ -3,6 +3,7 @@
 
 mod checks;
 pub(crate) mod claims;
+mod contention;
 pub(crate) mod homes;
 pub(crate) mod relay;
 pub(crate) mod resources;

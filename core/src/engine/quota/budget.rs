@@ -6,6 +6,7 @@
 use crate::handoff::PIECES_IN_FLIGHT;
 use crate::limits::{
     AHEAD_BYTES_MAX, ANSWERS_BYTES_MAX, CHANGES_RECENT_BYTES_MAX, CONTRIBUTIONS_WAITING_BYTES_MAX, PAGE_BYTES_MAX,
+    REMEMBERED_BYTES_MAX,
 };
 use crate::replica::StateOptions;
 
@@ -70,6 +71,11 @@ impl Budget {
     /// Results that were computed before their turn.
     pub(crate) fn ahead_bytes(self) -> usize {
         (self.0 / 64).clamp(1, AHEAD_BYTES_MAX)
+    }
+
+    /// What a runner has written in other groups, for start values.
+    pub(crate) fn remembered_bytes(self) -> usize {
+        (self.0 / 64).min(REMEMBERED_BYTES_MAX)
     }
 
     /// What other groups have given for records that are not evaluated yet.

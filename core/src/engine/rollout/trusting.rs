@@ -8,11 +8,10 @@ use crate::engine::messages::Effect;
 use crate::engine::peer::DeployMessage;
 use crate::id::{GroupId, NodeId};
 use crate::quorum::majority;
-use crate::record::{Route, Trust};
+use crate::record::Trusted;
 use crate::thunk::Level;
 use crate::thunk::build::Build;
 use crate::time::{Hlc, Monotonic, Now};
-use crate::transaction::Transaction;
 
 /// A member that has said that it stops is gone by then, or has started again.
 const LEAVING_FOR: Duration = Duration::from_secs(2);
@@ -24,36 +23,13 @@ pub(super) fn names_trust(cx: &Context) -> bool {
 
 #[derive(Debug, Default)]
 pub(crate) struct Trusting {
-    /// The members that are down, cannot evaluate, or are about to stop.
-    absent: Vec<[u8; 4]>,
-    /// The groups in which no majority is live with this node's build.
-    without_majority: BTreeSet<GroupId>,
+    /// The groups of which no majority is heard, each with this node's last promise before that.
+    silent: BTreeMap<GroupId, Hlc>,
     /// When each member has last said that it stops.
     leaving: BTreeMap<NodeId, Monotonic>,
 }
 
 impl Trusting {
-    /// Adds the trust to a transaction that has its build, and its claims if it needs any.
-    #[inline]
-    pub(crate) fn mark(&self, cx: &Context, transaction: &mut Transaction) {
-        if !self.absent.is_empty() || !self.without_majority.is_empty() {
-            self.restrict(cx, transaction);
-        }
-    }
-
-    #[cold]
-    fn restrict(&self, cx: &Context, transaction: &mut Transaction) {
-        if Build::of(transaction).is_none() {
-            return;
-        }
-        let trust = match sole_runner(cx, transaction) {
-            Some(group) if self.without_majority.contains(&group) => Trust::Nobody(group),
-            _ if self.absent.is_empty() => Trust::All,
-            _ => Trust::AllBut(&self.absent),
-        };
-        trust.put(&mut transaction.footprint);
-    }
-
     /// Trusts the live members, if those with this node's build are a majority. After any failure
     /// that leaves a majority, one of these can then run the call.
     pub(super) fn review(&mut self, cx: &mut Context, now: Monotonic) {
@@ -63,13 +39,34 @@ impl Trusting {
         self.leaving.retain(|_, said_at| now.since(*said_at) < LEAVING_FOR);
         let is_absent = |member: &NodeId| self.leaving.contains_key(member) || !cx.can_evaluate(*member, now);
         let absent = cx.root.all_members().into_iter().filter(is_absent);
-        self.absent = Vec::from_iter(absent.map(|node| node.number().to_be_bytes()));
-        self.without_majority = self.groups_without_majority(cx, own, now);
+        let trusted = Trusted {
+            absent: Vec::from_iter(absent.map(|node| node.number().to_be_bytes())),
+            without_majority: self.groups_without_majority(cx, own, now),
+            awaited: self.awaited_groups(cx, now),
+        };
         let holds = |active| match active == own {
-            true => !self.without_majority.is_empty(),
+            true => !trusted.without_majority.is_empty(),
             false => !self.groups_without_majority(cx, active, now).is_empty(),
         };
         cx.root.note_holding(cx.active_build().is_some_and(holds));
+        cx.host.trusted = trusted;
+    }
+
+    /// The groups in which no majority is live with any build. If the watermark goes on all the
+    /// same, this node is only heard by a detour.
+    fn awaited_groups(&mut self, cx: &Context, now: Monotonic) -> BTreeSet<GroupId> {
+        let before = std::mem::take(&mut self.silent);
+        let awaited = cx.owners().filter(|(group, node)| {
+            let members = &node.membership().members;
+            let is_known = |member: &&NodeId| cx.hears(**member, now) && cx.root.build_of(**member).is_some();
+            members.iter().filter(is_known).count() < majority(members.len()) && {
+                let since = before.get(group).copied();
+                let since = since.unwrap_or_else(|| node.promised().max(node.watermark()));
+                self.silent.insert(*group, since);
+                node.watermark() <= since
+            }
+        });
+        awaited.map(|(group, _)| group).collect()
     }
 
     fn groups_without_majority(&self, cx: &Context, build: Build, now: Monotonic) -> BTreeSet<GroupId> {
@@ -99,14 +96,4 @@ impl Trusting {
             .fold(Hlc::ZERO, Hlc::max);
         cx.send(from, DeployMessage::TrustEnded(last), now, effects);
     }
-}
-
-/// The group that runs a transaction, unless several do.
-fn sole_runner(cx: &Context, transaction: &mut Transaction) -> Option<GroupId> {
-    if !cx.host.is_divided {
-        return Some(GroupId::ROOT);
-    }
-    cx.host.layout().mark(transaction);
-    let runners = Route::runners(transaction, cx.host.layout().map());
-    runners.iter().next().filter(|_| runners.len() == 1)
 }

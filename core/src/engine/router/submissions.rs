@@ -11,7 +11,7 @@ use crate::engine::jobs::JobStep;
 use crate::engine::messages::Effect;
 use crate::engine::reader::dry_run_answer;
 use crate::engine::reads::trials::{Asker, Ended, touched};
-use crate::id::RequestId;
+use crate::id::{GroupId, RequestId};
 use crate::protocol::host::HostInput;
 use crate::protocol::{self, Reply};
 use crate::time::Hlc;
@@ -60,7 +60,11 @@ impl<C: Caller> Engine<C> {
             .admission
             .claiming
             .enter(&self.cx, request, transaction, partition)?;
-        self.deploys.builds.trusting.mark(&self.cx, &mut transaction);
+        // With groups the host chooses, each time that it issues the transaction.
+        let host = &self.cx.host;
+        if !host.trusted.are_all() && !host.is_divided {
+            host.trusted.by(Some(GroupId::ROOT)).give_to(&mut transaction);
+        }
         Some(protocol::Input::Submit { request, transaction })
     }
 
@@ -95,8 +99,7 @@ impl<C: Caller> Engine<C> {
         while let Some((request, next)) = self.admission.claiming.next(&self.cx) {
             match next {
                 ClaimStep::DryRun(at, transaction) => self.begin_trial(step, Asker::Claims(request), (at, transaction)),
-                ClaimStep::Submit(mut transaction) => {
-                    self.deploys.builds.trusting.mark(&self.cx, &mut transaction);
+                ClaimStep::Submit(transaction) => {
                     let (cx, callers) = (&mut self.cx, &self.callers);
                     if let Err(refusal) = self.admission.submit_claimed(cx, callers, request, transaction) {
                         self.on_reply(step, request, Reply::Refused(refusal));

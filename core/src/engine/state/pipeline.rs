@@ -337,11 +337,7 @@ impl Pipeline {
             false => lane.schedule.come_to(at),
         };
         let is_open = matches!(turn, Turn::Open);
-        let case = lane
-            .partners
-            .as_ref()
-            .filter(|_| is_open)
-            .map(|all| Box::new(all.case(at)));
+        let case = is_open.then(|| lane.case(at)).flatten();
         if is_open && speculation.is_none() {
             line.evaluated += run.upcoming_record().map_or(1, count_of) as u32;
         }
@@ -566,7 +562,7 @@ impl Pipeline {
             at,
             upto: lane.batches.back().map_or(at.hlc, |last| last.upto),
             record,
-            case: lane.partners.as_ref().map(|partners| Box::new(partners.case(at))),
+            case: lane.case(at),
             unfetched: std::mem::take(&mut lane.unfetched),
             registry,
             speculation: lane.speculations.get(at).cloned(),
@@ -651,11 +647,11 @@ impl Line {
 
     /// Ends an attempt, and gives its contribution to the replicas here that need it.
     fn conclude(&mut self, (group, at): (GroupId, Timestamp), case: Case, result: Option<&Computed>) {
-        let lane = self.lane(group);
+        let (bytes_max, lane) = (self.budget.remembered_bytes(), self.lane(group));
         let partners = lane.partners.as_mut().expect("they have made the case");
         let (is_outdated, gift) = (
             result.is_none() && partners.has_more_for(&case),
-            partners.end(case, result),
+            partners.end(case, result, bytes_max),
         );
         lane.has_output = true;
         if is_outdated {

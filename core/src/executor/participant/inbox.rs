@@ -1,9 +1,10 @@
 //! What other groups have given for the records that a replica has not applied.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::codec;
-use crate::groups::{Given, Note};
+use crate::groups::{Contribution, Given, Note};
 use crate::id::GroupId;
 use crate::key::Value;
 use crate::time::Timestamp;
@@ -48,6 +49,19 @@ impl Inbox {
             None => received.push((giver, given.clone())),
         }
         self.bytes += given.weight();
+    }
+
+    /// Puts what `complete` makes of the start values for a record in their place, or drops them.
+    pub(super) fn complete(&mut self, at: Timestamp, complete: impl Fn(&Contribution) -> Option<Contribution>) {
+        let Some(received) = self.whole.get_mut(&at) else {
+            return;
+        };
+        self.bytes -= weight(received);
+        received.retain_mut(|(_, given)| {
+            let completed = given.is_start().then(|| given.contribution().and_then(&complete));
+            completed.is_none_or(|found| found.map(|found| *given = Given::Present(Arc::new(found))).is_some())
+        });
+        self.bytes += weight(received);
     }
 
     fn assemble(&mut self, of: (Timestamp, GroupId), given: Given) -> Option<Given> {

@@ -9,6 +9,7 @@ mod claimed;
 mod inbox;
 mod kept;
 mod partners;
+mod starts;
 mod verdict;
 mod views;
 
@@ -23,7 +24,7 @@ use super::steps::Computed;
 use crate::groups::{Given, GroupSet, Layout, Unread, Values};
 use crate::handoff::{Batch, Gift, Reach};
 use crate::id::GroupId;
-use crate::limits::{AHEAD_BYTES_MAX, CONTRIBUTIONS_WAITING_BYTES_MAX};
+use crate::limits::{AHEAD_BYTES_MAX, CONTRIBUTIONS_WAITING_BYTES_MAX, REMEMBERED_BYTES_MAX};
 use crate::query::Query;
 use crate::record::Header;
 use crate::store::Versions;
@@ -138,11 +139,11 @@ impl Participant {
         while !self.schedule.is_evaluated(first) {
             let has_room = self.schedule.bytes() + self.partners.given_bytes < AHEAD_BYTES_MAX;
             let (at, record) = self.schedule.take_upto(if has_room { Hlc::MAX } else { first.hlc })?;
-            let (mut case, transaction) = (self.partners.case(at), &record.transaction);
+            let (mut case, transaction) = (self.partners.case(at, &self.schedule), &record.transaction);
             case.look_up(transaction, executor);
             let own = Overlaid(executor.versions(), &self.schedule, case.reads_at());
             let result = case.attempt(transaction, &own, |view| run(at, transaction, view));
-            let gift = self.partners.end(case, result.as_ref());
+            let gift = self.partners.end(case, result.as_ref(), REMEMBERED_BYTES_MAX);
             self.made_bytes += gift.map_or(0, |gift| gift.contribution.weight() as u64);
             match result {
                 Some(computed) => self.schedule.end(computed),

@@ -6,22 +6,24 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::super::schedule::{Role, Schedule};
+use super::super::schedule::{Link, Role, Schedule};
 use super::super::steps::Computed;
 use super::inbox::Inbox;
 use super::kept;
+use super::starts::ForeignWrites;
 use super::verdict::{Case, Kind, Parts};
-use crate::groups::{Contribution, Forget, Given, GroupBug, GroupSet, Layout, PairSum, Route};
+use crate::groups::{ChainBug, Contribution, Forget, Given, GroupBug, GroupSet, Layout, Note, PairSum, Route};
 use crate::handoff::{Batch, Gift, Reach};
 use crate::id::GroupId;
 use crate::key::Key;
 use crate::limits::{BATCH_RECORDS_MAX, CONTRIBUTION_BYTES_MAX, COSTLY_FROM};
+use crate::names::tracing;
 use crate::record::marks::Mark;
 use crate::store::Versions;
 use crate::thunk::Order;
 use crate::thunk::job::OWN_PREFIX;
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Record, Settlement, Transaction};
+use crate::transaction::{Footprint, Record, Settlement, Transaction};
 
 /// One replica's dealings with the other groups.
 #[derive(Debug)]
@@ -32,6 +34,9 @@ pub(crate) struct Partners {
     slots: VecDeque<Slot>,
     /// What other groups gave. It may come before its record.
     received: Inbox,
+    written: ForeignWrites,
+    /// Whether a runner has used other values than this replica has.
+    is_contradicted: bool,
     /// The size of the contributions in the slots.
     pub(crate) given_bytes: usize,
     /// The time of the highest record that has its result.
@@ -56,8 +61,10 @@ struct Slot {
     at: Timestamp,
     kind: Kind,
     runner: Option<GroupId>,
+    is_link: bool,
     /// Whether the group has looked at the id, and has given what it has to give.
     is_begun: bool,
+    /// Until then these are its start values, if any.
     given: Option<Arc<Contribution>>,
     has_result: bool,
 }
@@ -69,6 +76,8 @@ impl Partners {
             layout,
             slots: VecDeque::new(),
             received: Inbox::default(),
+            written: ForeignWrites::default(),
+            is_contradicted: false,
             given_bytes: 0,
             highest: Hlc::ZERO,
             output: Output::default(),
@@ -85,10 +94,16 @@ impl Partners {
             };
             let is_foreign = matches!(kind, Kind::Routed(route) if !route.participants.contains(self.group));
             assert!(!is_foreign, "I-28: {} holds {at} of {kind:?}", self.group);
+            let (footprint, runner) = (
+                &record.transaction.footprint,
+                Route::runner(&record.transaction.footprint),
+            );
+            self.written.begin_by(*at);
             self.slots.push_back(Slot {
                 at: *at,
                 kind,
-                runner: Route::runner(&record.transaction.footprint),
+                runner,
+                is_link: runner.is_some_and(|runner| Route::is_link(footprint, runner)),
                 is_begun: false,
                 given: None,
                 has_result: false,
@@ -103,8 +118,22 @@ impl Partners {
             .add(giver, (at, given), bytes_max, self.first() == Some(at));
     }
 
-    /// Begins an attempt at a record that waits for no earlier one.
-    pub(crate) fn case(&self, at: Timestamp) -> Case {
+    /// Begins an attempt at a record that is in turn, or was taken from `schedule`.
+    pub(crate) fn case(&mut self, at: Timestamp, schedule: &Schedule) -> Case {
+        let mut case = self.case_as_it_stands(at);
+        if case.received.iter().any(|(_, given)| given.is_start()) {
+            // H-2: a link that its runner has taken waits for no writer in any group.
+            let (written, bug) = (&self.written, self.layout.chain_bug);
+            self.received.complete(at, |start| written.complete(at, start, bug));
+            case.received = self.received.of(at).to_vec();
+        }
+        if case.is_link || self.layout.chain_bug.is_some() {
+            case.starts = schedule.starts(at);
+        }
+        case
+    }
+
+    fn case_as_it_stands(&self, at: Timestamp) -> Case {
         let index = self.place(at).expect("a record that is not applied has its slot");
         let slot = &self.slots[index];
         Case {
@@ -113,9 +142,12 @@ impl Partners {
             layout: Arc::clone(&self.layout),
             kind: slot.kind,
             runner: slot.runner,
+            is_link: slot.is_link,
+            starts: None,
+            has_started: !slot.is_begun && slot.given.is_some(),
             is_in_turn: index == 0,
             is_new: !slot.is_begun,
-            given: slot.given.clone(),
+            given: slot.given.clone().filter(|_| slot.is_begun),
             received: self.received.of(at).to_vec(),
             found: Default::default(),
         }
@@ -125,7 +157,11 @@ impl Partners {
     pub(crate) fn case_to_run(&self, at: Timestamp, transaction: &Transaction) -> Option<Case> {
         let slot = &self.slots[self.place(at)?];
         let runs_here = || Route::runners(transaction, self.layout.map()).contains(self.group);
-        (!slot.has_result && matches!(slot.kind, Kind::Routed(_)) && runs_here()).then(|| self.case(at))
+        let is_open = !slot.has_result && matches!(slot.kind, Kind::Routed(_)) && runs_here();
+        let mut case = is_open.then(|| self.case_as_it_stands(at))?;
+        // Earlier records may lack their results, so start values cannot be completed.
+        case.received.retain(|(_, given)| !given.is_start());
+        Some(case)
     }
 
     /// Whether a contribution has come since the attempt began.
@@ -133,17 +169,37 @@ impl Partners {
         self.received.of(case.at) != case.received
     }
 
-    /// Ends an attempt, with or without a result. Returns the contribution that it has made.
-    pub(crate) fn end(&mut self, Case { at, given, found, .. }: Case, result: Option<&Computed>) -> Option<Gift> {
+    /// Ends an attempt, with or without a result. Returns the contribution that it has made. A
+    /// runner remembers `bytes_max` of its writes in other groups.
+    pub(crate) fn end(&mut self, case: Case, result: Option<&Computed>, bytes_max: usize) -> Option<Gift> {
+        let Case {
+            at,
+            given,
+            found,
+            starts,
+            ..
+        } = case;
         let index = self.place(at).expect("a record that is not applied has its slot");
         let (slot, output) = (&mut self.slots[index], &mut self.output);
         assert!(!slot.has_result, "{at} is evaluated twice");
-        self.given_bytes -= slot
-            .given
-            .as_ref()
-            .filter(|_| found.gift.is_some())
-            .map_or(0, |replaced| replaced.weight());
-        (slot.is_begun, slot.given, slot.has_result) = (true, given, result.is_some());
+        assert!(
+            starts.is_none() || result.is_none(),
+            "H-1: {at} has a result before its inputs"
+        );
+        if found.gift.is_some() {
+            self.given_bytes -= std::mem::replace(&mut slot.given, given).map_or(0, |replaced| replaced.weight());
+        }
+        (slot.is_begun, slot.has_result) = (starts.is_none(), result.is_some());
+        if slot.is_link
+            && let Some(Note::Ran(ran)) = slot.given.as_deref().and_then(Contribution::note)
+        {
+            let forgets = self.layout.chain_bug == Some(ChainBug::WritesForgotten);
+            self.written.add(at, &ran.writes, if forgets { 0 } else { bytes_max });
+        }
+        if found.is_contradicted && !std::mem::replace(&mut self.is_contradicted, true) {
+            let group = self.group;
+            tracing::error!(%group, %at, "a transaction has run on other values than this replica has; one of the two replicas has diverged");
+        }
         if let Some(result) = result {
             self.highest = self.highest.max(at.hlc);
             let is_priced = result.price() >= COSTLY_FROM && (found.is_answer || found.tells_outcome);
@@ -192,7 +248,19 @@ impl Partners {
     pub(crate) fn plan(&self, schedule: &mut Schedule, at: Timestamp, record: Arc<Record>) {
         let role = self.role_of(&record.transaction);
         schedule.seat(self.group, &self.layout);
-        schedule.add_as(at, record, role);
+        let link = self.link_of(&record.transaction.footprint);
+        schedule.add_as(at, record, role, link);
+    }
+
+    fn link_of(&self, footprint: &Footprint) -> Option<Link> {
+        let runner = Route::runner(footprint)?;
+        match (runner == self.group, self.layout.chain_bug) {
+            (false, Some(ChainBug::OtherRunner)) => Some(Link::RunBy(GroupId::ROOT)),
+            (true, Some(ChainBug::RunnerHasty)) => None,
+            _ if !Route::is_link(footprint, runner) => None,
+            (true, _) => Some(Link::Run),
+            (false, _) => Some(Link::RunBy(runner)),
+        }
     }
 
     pub(crate) fn role_of(&self, transaction: &Transaction) -> Role {

@@ -36,7 +36,8 @@ pub(super) enum Kind {
     Forget(Forget),
 }
 
-/// One attempt at a record whose keys and id no earlier record of the group can change any more.
+/// One attempt at a record whose keys and id no earlier record of the group can change any more,
+/// unless it is only for start values.
 #[derive(Debug)]
 pub(crate) struct Case {
     pub(super) at: Timestamp,
@@ -44,6 +45,11 @@ pub(crate) struct Case {
     pub(super) layout: Arc<Layout>,
     pub(super) kind: Kind,
     pub(super) runner: Option<GroupId>,
+    pub(super) is_link: bool,
+    /// Set if its runner may still change these keys, so that the group can only give start values.
+    pub(super) starts: Option<Vec<(Key, Timestamp)>>,
+    /// Whether it has given start values, and nothing since.
+    pub(super) has_started: bool,
     /// Whether all earlier records are applied, and whether this is the first attempt.
     pub(super) is_in_turn: bool,
     pub(super) is_new: bool,
@@ -66,6 +72,8 @@ pub(super) struct Findings {
     /// Whether the outcome goes to the front, and whether it goes to the home.
     pub(super) is_answer: bool,
     pub(super) tells_outcome: bool,
+    /// Whether the runner has used other values than the group has given.
+    pub(super) is_contradicted: bool,
 }
 
 impl Case {
@@ -142,6 +150,12 @@ impl Case {
         run: impl FnOnce(&dyn View) -> Option<Effects>,
     ) -> Option<Computed> {
         let known = self.found.known.take();
+        if self.starts.is_some() {
+            if known.is_none() {
+                self.start(transaction, state);
+            }
+            return None;
+        }
         let Kind::Routed(route) = self.kind else { return known };
         if let Some(runner) = self.runner {
             let parts = Parts { route, runner };
@@ -276,16 +290,12 @@ impl Case {
 
 /// What the group has of the record's footprint.
 fn contribution(Whole { own, footprint, .. }: &Whole<'_>) -> Contribution {
-    let read = footprint
-        .unmarked_reads()
-        .iter()
-        .filter(|key| !footprint.may_write(key));
     let is_single = |key: &&Key| key.is_system() || !footprint.ranges.iter().any(|range| range.contains(key));
     let scans = footprint
         .ranges
         .iter()
         .map(|range| Scan::forward(range.clone(), usize::MAX));
-    let values = own.values(read.chain(&footprint.writes).filter(is_single), scans);
+    let values = own.values(footprint.named().filter(is_single), scans);
     values.map_or(Contribution::TooLarge, Contribution::Values)
 }
 

@@ -19,6 +19,8 @@ type Records = BTreeSet<Timestamp>;
 pub(super) struct Writers {
     /// The group of the replica; `None` if it has all keys.
     pub(super) seat: Option<(GroupId, Arc<Layout>)>,
+    /// Whether these are the writers of the other groups' keys.
+    pub(super) is_foreign: bool,
     keys: BTreeMap<Key, Timestamp>,
     /// The writers of single keys once more, by the partitions of those keys.
     inside: BTreeMap<u64, Records>,
@@ -137,18 +139,15 @@ impl Writers {
         let own = self
             .seat
             .iter()
-            .flat_map(|(group, _)| Claim::all_in(footprint).filter(|claim| claim.group == *group));
+            .flat_map(|(group, _)| Claim::all_in(footprint).filter(|claim| (claim.group == *group) != self.is_foreign));
         own.map(|claim| (claim.region, claim.mode))
             .chain(is_open.then(|| (Region::Prefix(Key::default()), Mode::Both)))
             .collect()
     }
 
-    fn owns(&self, key: &Key) -> bool {
-        key.is_system()
-            || self
-                .seat
-                .as_ref()
-                .is_none_or(|(group, layout)| layout.map().owner(key) == *group)
+    pub(super) fn owns(&self, key: &Key) -> bool {
+        let is_own = |(group, layout): &(GroupId, Arc<Layout>)| layout.map().owner(key) == *group;
+        (key.is_system() || self.seat.as_ref().is_none_or(is_own)) != self.is_foreign
     }
 
     fn partition_of(&self, key: &Key) -> Option<u64> {

@@ -16,7 +16,9 @@ use crate::groups::{Forget, GroupBug, Layout, Route};
 use crate::id::{GroupId, NodeId, RequestId};
 
 use crate::names::tracing;
+use crate::record::Trust;
 use crate::thunk::Resolve;
+use crate::thunk::build::Build;
 use crate::time::{Hlc, Monotonic, Timestamp};
 use crate::transaction::{LOG_TARGET, Record, Settlement, Transaction};
 
@@ -67,15 +69,28 @@ impl Step<'_> {
     }
 
     fn try_issue(&mut self, request: RequestId, mut routed: Box<Routed>) -> Result<(), Refusal> {
-        let is_open = self.check_route(routed.route, &routed.record.transaction)?;
+        let (transaction, trusted) = (&routed.record.transaction, &self.host.trusted);
+        let runner = (!trusted.are_all()).then(|| self.sole_runner(transaction)).flatten();
+        let is_awaited = runner.is_some_and(|runner| trusted.awaited.contains(&runner));
+        let is_open = self.check_route(routed.route, transaction)? && !is_awaited;
         let Some(hlc) = is_open.then(|| self.stamp(routed.route)).flatten() else {
             let held_back = HeldBack::Routed(request, routed);
             return self.root.state.front.hold_back(held_back, &self.host.profile);
         };
-        Arc::make_mut(&mut routed.record).hlc = hlc;
+        let (record, trust) = (Arc::make_mut(&mut routed.record), self.host.trusted.by(runner));
+        record.hlc = hlc;
+        if Trust::of(&record.transaction.footprint) != trust {
+            trust.give_to(&mut record.transaction);
+        }
         self.issue(routed.route, &routed.record);
         self.root.state.front.submissions.wait(hlc, request, Some(routed));
         Ok(())
+    }
+
+    /// The group that runs a transaction with a build, unless several do.
+    fn sole_runner(&self, transaction: &Transaction) -> Option<GroupId> {
+        let runners = Build::of(transaction).map(|_| Route::runners(transaction, self.host.layout.map()))?;
+        runners.iter().next().filter(|_| runners.len() == 1)
     }
 
     /// Checks that all participants take the transaction. Returns whether it may be issued now.

@@ -87,6 +87,14 @@ impl Host {
         is_alone && limits.noticed.is_empty() && root.records_bytes_kept() < limits.unflushed_bytes
     }
 
+    /// Whether `group` may be given calls that have no key there.
+    pub(crate) fn can_run_more(&self, group: GroupId, root: &Node, now: Monotonic) -> bool {
+        let mut short = self.short_of(Shortage::Memory).chain(self.short_of(Shortage::Disk));
+        self.is_available(group, root, now)
+            && short.all(|(short, _)| short != group)
+            && self.differing().all(|pair| !pair.contains(&group))
+    }
+
     /// The groups in which no majority is free of this shortage, with the members that have it.
     pub(crate) fn short_of(&self, shortage: Shortage) -> impl Iterator<Item = (GroupId, NodeId)> {
         let noticed = &self.limits.noticed;

@@ -40,6 +40,7 @@ use crate::groups::{GroupBug, GroupMap, GroupSet, Layout};
 use crate::id::TransactionId;
 use crate::id::{Epoch, GroupId, NodeId};
 use crate::maps::IntoMap;
+use crate::record::Trusted;
 use crate::time::{Hlc, Monotonic, Now, Timestamp};
 use changes::Changes;
 use exchange::Exchange;
@@ -79,6 +80,7 @@ pub struct Host {
     /// Whether the groups were told to resign, and whether the driver was told that all have.
     resignation: (bool, bool),
     pub(crate) limits: Limits,
+    pub(crate) trusted: Trusted,
     /// When to look next for what was lost, and when to try what is held back.
     look_at: Monotonic,
     release_at: Monotonic,
@@ -196,6 +198,7 @@ impl Host {
             is_settled_in: false,
             resignation: (false, false),
             limits: Limits::NONE,
+            trusted: Trusted::default(),
             look_at: Monotonic(0),
             release_at: Monotonic(0),
             frames: Frames::default(),

@@ -143,6 +143,15 @@ impl Node {
         self.hears_at(node, self.state.last_step)
     }
 
+    pub(crate) fn last_step(&self) -> Monotonic {
+        self.state.last_step
+    }
+
+    /// This node's last promise in the group.
+    pub(crate) fn promised(&self) -> Hlc {
+        self.state.epochs.promised()
+    }
+
     pub(crate) fn hears_at(&self, node: NodeId, now: Monotonic) -> bool {
         let succession = &self.state.epochs.succession;
         succession.is_live(&self.process.liveness, node, now, &self.state.config.profile)

@@ -21,7 +21,7 @@ pub(super) fn lay_out(scenario: &Scenario, topology: &Topology, problems: &mut P
         problems.add("expect.throughput.without_groups", format!("there is no group {group}"));
     }
     let Some(groups) = &scenario.world.groups else {
-        if scenario.faults.group_bug().is_some() {
+        if scenario.faults.group_bug().is_some() || scenario.faults.chain_bug().is_some() {
             problems.add(
                 "faults.bug",
                 "this bug is in the rules between groups: set world.groups.count",
@@ -58,6 +58,9 @@ pub(super) fn lay_out(scenario: &Scenario, topology: &Topology, problems: &mut P
     }
     if let Some(bug) = scenario.faults.group_bug() {
         layout.plant(bug);
+    }
+    if let Some(bug) = scenario.faults.chain_bug() {
+        plimsoll_core::internal::groups::plant(&mut layout, bug);
     }
     Some(layout)
 }

@@ -17,6 +17,7 @@ use plimsoll::key::Key;
 use plimsoll::protocol;
 use plimsoll::protocol::host::News;
 use plimsoll_core::internal::engine::{self, Done, Input, Question, Report, RunReader, RunWorker, Work};
+use plimsoll_core::internal::groups::{remembered_of, start_values_in};
 use plimsoll_core::internal::healing::on_diverged;
 
 use super::super::event::{Event, content_of};
@@ -68,7 +69,8 @@ impl Desk {
 }
 
 /// What tasks cost. A record counts in each of its groups, and a contribution that is
-/// taken in or looked up counts as a read.
+/// taken in or looked up counts as a read. So does each write that a runner remembers, and each
+/// start value that it completes.
 #[derive(Default)]
 pub(super) struct Load {
     pub(super) records: usize,
@@ -83,9 +85,17 @@ impl Load {
         let mut load = Self::default();
         for (group, task) in tasks {
             match task {
-                engine::Task::Evaluate { batch, .. } => load.records += batch.records.len(),
+                engine::Task::Evaluate { batch, .. } => {
+                    load.records += batch.records.len();
+                    if let Some(layout) = layout {
+                        let all = batch.records.iter().map(|(_, record)| &record.transaction);
+                        load.reads += all.map(|one| remembered_of(layout, *group, one)).sum::<usize>();
+                    }
+                }
                 engine::Task::Receive(_, given) => {
-                    (load.reads, load.received) = (load.reads + given.len(), load.received + given.len())
+                    let completed: usize = given.iter().filter_map(|(_, given)| start_values_in(given)).sum();
+                    load.reads += given.len() + completed;
+                    load.received += given.len();
                 }
                 engine::Task::Answer(_, records) => load.reads += records.len(),
                 engine::Task::Read { query, .. } => {

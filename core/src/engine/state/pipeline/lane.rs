@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use crate::engine::state::speculation::Speculations;
-use crate::executor::{Output, Partners, Role, Schedule, lacking};
+use crate::executor::{Case, Output, Partners, Role, Schedule, lacking};
 use crate::groups::Given;
 use crate::handoff::Batch;
 use crate::id::GroupId;
@@ -109,6 +109,12 @@ impl Lane {
             self.schedule.wake(at);
             self.on_changed(at);
         }
+    }
+
+    /// Begins an attempt at a record that is in turn or was taken, if it may have to wait.
+    #[inline]
+    pub(super) fn case(&mut self, at: Timestamp) -> Option<Box<Case>> {
+        Some(Box::new(self.partners.as_mut()?.case(at, &self.schedule)))
     }
 
     /// Calls the worker back, if this is the record that it has left.
@@ -254,7 +260,7 @@ impl Lane {
                 Some(partners) => partners.plan(&mut self.schedule, at, Arc::clone(&record)),
                 None => self
                     .schedule
-                    .add_as(at, Arc::clone(&record), self.role_of(&record.transaction)),
+                    .add_as(at, Arc::clone(&record), self.role_of(&record.transaction), None),
             }
             self.unfetched.push(record);
         }

@@ -120,6 +120,17 @@ impl Case {
         ))
     }
 
+    /// Gives start values, unless the runner has done without (H-1).
+    pub(super) fn start(&mut self, transaction: &Transaction, state: &dyn View) {
+        let (Some(runner), Some(unsettled), []) = (self.runner, self.starts.clone(), &self.received[..]) else {
+            return;
+        };
+        if let Contribution::Values(values) = answer(&self.view(transaction, state).own, &transaction.footprint, &[]) {
+            let start = Contribution::noted(values, Note::Starts(unsettled));
+            self.give(GroupSet::default().with(runner), start);
+        }
+    }
+
     /// An attempt of any other participant.
     pub(super) fn follow(
         &mut self,
@@ -142,7 +153,12 @@ impl Case {
         let asked = fetches(note, group);
         if self.is_new || asked != fetches(self.given.as_deref().and_then(Contribution::note), group) {
             let answer = answer(&self.view(transaction, state).own, &transaction.footprint, asked);
-            self.give(to_runner, answer);
+            // H-3: it is stored in any case, but a runner that has its result needs it no more.
+            let is_needed = !self.has_started || !matches!(note, Some(Note::Ran(_)));
+            self.give(if is_needed { to_runner } else { GroupSet::default() }, answer);
+        }
+        if let (true, Some(Note::Ran(ran)), Some(given)) = (self.is_link, note, &self.given) {
+            self.found.is_contradicted = ran.contradicts(group, given.hash_where(|_| true));
         }
         match note {
             _ if !route.evaluators.contains(group) => Some(Computed::passed(at, transaction.id)),
@@ -172,11 +188,7 @@ impl Case {
 
 /// What a group has of the keys in a footprint, and of the rows that it was asked for.
 fn answer(own: &Own<'_>, footprint: &Footprint, asked: &[Fetch]) -> Contribution {
-    let read = footprint
-        .unmarked_reads()
-        .iter()
-        .filter(|key| !footprint.may_write(key));
-    let Some(named) = own.values(read.chain(&footprint.writes), std::iter::empty()) else {
+    let Some(named) = own.values(footprint.named(), std::iter::empty()) else {
         return Contribution::TooLarge;
     };
     if asked.is_empty() {

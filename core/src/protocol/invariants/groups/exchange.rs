@@ -5,7 +5,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::super::Invariant;
 use super::Look;
 use crate::codec;
-use crate::groups::{Contribution, Forget, Given, Values};
+use crate::groups::{Contribution, Forget, Given, Note, Values};
 use crate::id::GroupId;
 use crate::query::Query;
 use crate::time::{Hlc, Timestamp};
@@ -34,6 +34,15 @@ impl Look<'_> {
         if let Contribution::Values(values) = contribution {
             self.on_values(group, at, values, Invariant::Below);
         }
+        match contribution.note() {
+            // They depend on how far the replica has come.
+            Some(Note::Starts(_)) => return,
+            Some(Note::Ran(ran)) => ran.inputs.iter().for_each(|input| self.on_input_of(at, *input)),
+            None if matches!(contribution, Contribution::Values(_)) => {
+                self.on_input_of(at, (group, contribution.hash_where(|_| true)))
+            }
+            _ => {}
+        }
         let Some(seen) = self.groups.records.get_mut(&at) else {
             return;
         };
@@ -45,6 +54,19 @@ impl Look<'_> {
             None => seen.given.push((word, print)),
             Some((_, known)) => self.require(known == print, Invariant::Below, || {
                 format!("gives another contribution to {at} than another replica of {group}")
+            }),
+        }
+    }
+
+    /// Invariant I-25: a runner uses just what its partner gives, even if it has only start values.
+    fn on_input_of(&mut self, at: Timestamp, (partner, hash): (GroupId, u64)) {
+        let Some(seen) = self.groups.records.get_mut(&at) else {
+            return;
+        };
+        match seen.inputs.iter().copied().find(|(known, _)| *known == partner) {
+            None => seen.inputs.push((partner, hash)),
+            Some((_, known)) => self.require(known == hash, Invariant::Below, || {
+                format!("finds that {at} has run on other values than {partner} has")
             }),
         }
     }

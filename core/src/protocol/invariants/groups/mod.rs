@@ -56,6 +56,8 @@ struct RecordSeen {
     verdict: Option<Option<u64>>,
     /// A hash of each group's contributions, by the numbers of their notes.
     given: Vec<((GroupId, usize), u64)>,
+    /// A hash of each partner's values, as it has given them or as the runner has used them.
+    inputs: Vec<(GroupId, u64)>,
 }
 
 /// The checks of one event at one host.

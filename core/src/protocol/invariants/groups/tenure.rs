@@ -112,6 +112,7 @@ impl Look<'_> {
                     route: Route::of(&record.transaction, self.groups.layout.map()),
                     verdict: None,
                     given: Vec::new(),
+                    inputs: Vec::new(),
                 };
                 let seen = self.groups.records.entry(*at).or_insert_with(new);
                 let route = seen.route;

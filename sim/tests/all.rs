@@ -4,6 +4,7 @@
 mod actions;
 mod boards;
 mod calibrated;
+mod chains;
 mod churn;
 mod classic;
 mod clocks;

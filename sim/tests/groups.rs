@@ -8,6 +8,7 @@ use std::path::Path;
 use plimsoll::groups::GroupBug;
 use plimsoll::id::GroupId;
 use plimsoll_sim::bundled;
+use plimsoll_sim::internal::Options;
 use plimsoll_sim::report::Judgement;
 use plimsoll_sim::run::Finished;
 use plimsoll_sim::scenario::{Scenario, ScenarioError};
@@ -15,7 +16,7 @@ use plimsoll_sim::scenario::{Scenario, ScenarioError};
 use crate::PINNED;
 
 /// Loads a bundled scenario. Blanks separate the settings.
-fn load(name: &str, settings: &str) -> Result<Scenario, ScenarioError> {
+pub(crate) fn load(name: &str, settings: &str) -> Result<Scenario, ScenarioError> {
     bundled::load(
         name,
         &settings.split_whitespace().map(str::to_owned).collect::<Vec<_>>(),
@@ -45,7 +46,12 @@ pub(crate) fn assert_pinned_seed_passes(settings: &str, seed: u64) {
 }
 
 pub(crate) fn passed(name: &str, settings: &str) -> Finished {
-    let run = finished(name, settings, 1);
+    passed_with(PINNED, name, settings)
+}
+
+pub(crate) fn passed_with(options: Options, name: &str, settings: &str) -> Finished {
+    let scenario = load(name, settings).unwrap();
+    let run = options.run(name, &scenario, 1, |_| {}, &mut |_| {}).unwrap();
     assert_eq!(
         run.report.judgement(),
         Judgement::Pass,

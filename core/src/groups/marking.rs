@@ -69,8 +69,8 @@ impl Layout {
         transaction.footprint.len() <= FOOTPRINT_KEYS_MAX && encoded_len(transaction) <= RECORD_BYTES_MAX
     }
 
-    /// Gives a transaction without declared keys the footprint of these claims. With a `chain`, that
-    /// group runs it.
+    /// Gives a transaction without declared keys the footprint of these claims. With a `chain`,
+    /// that group runs it.
     pub(crate) fn mark_claims(&self, transaction: &mut Transaction, claims: &mut Claims, chain: Option<GroupId>) {
         let (map, Header { call, mark: build, .. }) = (self.map(), Header::of(transaction));
         let home = self.home_by_id(transaction.id, call.long(), || claims.groups(map));
@@ -118,8 +118,9 @@ impl Layout {
         }
     }
 
-    /// Makes a transaction with declared keys a link in the chain of `runner`, and returns whether it
-    /// has room for that. Its home must follow from its id, since the runner would change any other.
+    /// Makes a transaction with declared keys a link in the chain of `runner`, and returns whether
+    /// it has room for that. Its home must follow from its id, since the runner would change any
+    /// other.
     pub(crate) fn mark_chain(&self, transaction: &mut Transaction, runner: GroupId) -> bool {
         let home = Route::of(transaction, self.map()).home;
         let marks = [Mark::Home(home), Mark::Runner(runner), Mark::Chain(runner)];

@@ -30,7 +30,8 @@ pub(crate) struct Trusted {
     pub(crate) absent: Vec<[u8; 4]>,
     /// The groups in which no majority is live with this node's build.
     pub(crate) without_majority: BTreeSet<GroupId>,
-    /// Those of them in which none is live at all. Their calls wait, as they could not commit anyway.
+    /// Those of them in which none is live at all. Their calls wait, as they could not commit
+    /// anyway.
     pub(crate) awaited: BTreeSet<GroupId>,
 }
 

@@ -473,6 +473,7 @@ impl Course {
     /// Waits until no reservation that is older than this open transaction covers `key`.
     async fn await_seniors(&mut self, key: &Key, yielded: Timestamp) {
         let (since, mut mode) = (self.since.unwrap_or(yielded), ReadMode::After(yielded));
+        let mut looks = Looks::default();
         loop {
             self.part(self.staging.look_every).await;
             let (at, reservations) = self
@@ -482,7 +483,7 @@ impl Course {
             if in_the_way.is_none_or(|(reservation, _)| reservation.since >= since) {
                 return;
             }
-            mode = ReadMode::After(Timestamp::last_at(at));
+            mode = looks.after(at, &self.staging);
         }
     }
 
@@ -492,10 +493,10 @@ impl Course {
     async fn take_turn(&mut self, keys: Vec<Key>, ranges: Vec<KeyRange>) -> ReadMode {
         loop {
             let mut mode = self.reserve(keys.clone(), ranges.clone()).await;
-            let mut is_first_look = true;
+            let (mut looks, mut is_first_look) = (Looks::default(), true);
             loop {
                 let (at, reservations) = self.look(mode, self.reserved_in).await;
-                mode = ReadMode::After(Timestamp::last_at(at));
+                mode = looks.after(at, &self.staging);
                 let Some(own) = reservations.own(self.holder) else {
                     if is_first_look {
                         self.pause_longer().await;
@@ -584,6 +585,29 @@ impl Course {
         let half = at_most / 2;
         let more = half.mul_f64(f64::from(self.random.next_u32()) / f64::from(u32::MAX));
         self.mailbox.ask(Ask::Pause(half + more)).await;
+    }
+}
+
+/// The snapshots at which a transaction has looked whether its turn has come.
+#[derive(Default)]
+struct Looks {
+    last: Hlc,
+    /// About how long that one has stayed the same.
+    stood: Duration,
+}
+
+impl Looks {
+    /// How to read after a look at `at`. A node that is cut off shows one snapshot for ever, in
+    /// which no reservation ends. It cannot answer a strict read.
+    fn after(&mut self, at: Hlc, staging: &Staging) -> ReadMode {
+        self.stood += staging.look_every.max(Duration::from_millis(1));
+        if std::mem::replace(&mut self.last, at) != at {
+            self.stood = Duration::ZERO;
+        } else if self.stood > staging.reservation {
+            self.stood = Duration::ZERO;
+            return ReadMode::Strict;
+        }
+        ReadMode::After(Timestamp::last_at(at))
     }
 }
 

@@ -86,8 +86,8 @@ impl Schedule {
         }
     }
 
-    /// If the record at `at` was taken only for its start values: the keys that its runner may still
-    /// change, each with a time from which on nobody else does.
+    /// If the record at `at` was taken only for its start values: the keys that its runner may
+    /// still change, each with a time from which on nobody else does.
     pub(crate) fn starts(&self, at: Timestamp) -> Option<Vec<(Key, Timestamp)>> {
         let slot = Some(&self.slots[self.place(at)?]).filter(|slot| slot.waits_for > 0)?;
         let since = |key: &Key| self.written(key, at).map_or(self.slots[0].at, |(writer, _)| writer);

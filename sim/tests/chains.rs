@@ -168,7 +168,8 @@ fn chains_hold_through_faults_and_deploys() {
         let run = run_once(&on_six_nodes(kit).clients(48).swarm(swarm.clone()), *seed);
         println!(
             "{seed}: {:.600?}",
-            run.as_ref().map(|passed| (passed.committed, &passed.undecided, &passed.faults))
+            run.as_ref()
+                .map(|passed| (passed.committed, &passed.undecided, &passed.faults))
         );
         !run.is_ok_and(|passed| passed.undecided.is_empty())
     }));

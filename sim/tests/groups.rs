@@ -62,6 +62,17 @@ pub(crate) fn passed_with(options: Options, name: &str, settings: &str) -> Finis
 }
 
 #[test]
+#[ignore = "for the long tier"]
+fn a_transaction_that_waits_for_its_turn_leaves_a_node_that_is_cut_off() {
+    let scenario = load("groups-swarm", "").unwrap();
+    let options = Options::of("groups-swarm", &scenario);
+    let run = options.run("groups-swarm", &scenario, 398, |_| {}, &mut |_| {});
+    let report = run.unwrap().report;
+    assert!(report.faults.contains_key("lasting-cut"));
+    assert_eq!(report.judgement(), Judgement::Pass, "{:?}", report.violations);
+}
+
+#[test]
 fn commits_over_one_group_and_two_are_near_their_bounds() {
     let spans = passed("groups-three-regions", "world.load_s=2 world.warm_up_s=1")
         .report

@@ -13,6 +13,7 @@ use plimsoll::protocol::node::Standing;
 use plimsoll::replica::Repair;
 use plimsoll::runtime::{OpenError, Rebuilt};
 use plimsoll::schedule::{FAILURES, JOBS};
+use plimsoll::store::disk::FolderDisk;
 use plimsoll::thunk::Registry;
 
 use super::cluster::{close, cluster, open, until};
@@ -164,6 +165,9 @@ async fn a_cluster_that_was_killed_under_load_is_rebuilt_on_fewer_nodes_with_all
         () = until("transfers commit", async || acknowledged.get() > 200) => {}
     }
     drop(nodes);
+    // On a loaded machine a dropped node can hold its directory for longer than a rebuild waits.
+    let is_free = |node| FolderDisk::open(cluster.folder.join(format!("node-{node}"))).is_ok();
+    until("the nodes have ended", async || (1..=6).all(is_free)).await;
     let rebuilt = rebuild(&cluster, &[2, 3, 4, 6], 3).unwrap();
     assert_eq!((rebuilt.groups_without_majority, rebuilt.torn), (vec![], vec![]));
     let nodes = open(&cluster, 1..=3).await;

@@ -26,8 +26,8 @@ const READS_SHARE: f64 = 0.9;
 /// Ticks dominate the cost of simulating groups, so their short load gets this many times the clients.
 const GROUPS_CLIENTS_FACTOR: usize = 5;
 
-/// The share of the seeds with groups that have hot keys.
-const SKEW: f64 = 0.5;
+/// The share of such loads that have hot keys.
+const SKEW: f64 = 0.75;
 
 /// How a scenario is run. The default is what [`run`](super::run) does.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -95,18 +95,26 @@ impl Options {
             if self.features.has_sickness(Seed(seed)) && !drawn.faults.beyond_budget {
                 make_room_for_sickness(&mut drawn.faults);
             }
-            if drawn.world.groups.is_some() {
-                drawn.workload.clients_per_region *= GROUPS_CLIENTS_FACTOR;
-                // Hot keys and hasty clients let calls join chains.
-                let mut random = Seed(seed).stream("swarm.skew");
-                if random.chance(SKEW) {
-                    let (theta, think_ms) = (0.9 + 0.6 * random.unit(), 20.0 * random.unit());
-                    drawn.workload.distribution = Distribution::Zipf { theta };
-                    drawn.workload.arrivals = Arrivals::Closed { think_ms };
-                }
+            if drawn.world.groups.is_some() && !self.features.has_old_records(Seed(seed)) {
+                contend(&mut drawn.workload, Seed(seed));
             }
         }
         drawn
+    }
+}
+
+/// Gives groups the load of chains. Old records and reservations form none: each takes an exchange,
+/// here often between regions, and a run would end before such a load is worked off.
+fn contend(workload: &mut WorkloadConfig, seed: Seed) {
+    let mut random = seed.stream("swarm.skew");
+    if workload.kind == WorkloadKind::Cycle {
+        return;
+    }
+    workload.clients_per_region *= GROUPS_CLIENTS_FACTOR;
+    // The checker cannot tell which of many unsure transfers a hot account has seen.
+    if workload.kind != WorkloadKind::Transfer && random.chance(SKEW) {
+        let (theta, think_ms) = (0.9 + 0.6 * random.unit(), 20.0 * random.unit());
+        (workload.distribution, workload.arrivals) = (Distribution::Zipf { theta }, Arrivals::Closed { think_ms });
     }
 }
 

@@ -271,7 +271,12 @@ impl<C: Clients> World<C> {
     }
 
     pub(super) fn step_consumer(&mut self, time_us: u64) {
-        let members = Vec::from_iter(self.feed_copy.iter().flat_map(|_| self.members()).map(Host::place));
+        // Only fronts serve clients.
+        let layout = self.outside.topology.layout();
+        let is_front =
+            |host: &&Host| layout.is_none_or(|all| all.seating().is_some() || all.fronts().contains(&host.id()));
+        let members = self.feed_copy.iter().flat_map(|_| self.members());
+        let members = Vec::from_iter(members.filter(is_front).map(Host::place));
         let Some(own) = self.feed_copy.as_mut().filter(|_| !members.is_empty()) else {
             return;
         };

@@ -36,6 +36,9 @@ const BLOCKED_US: u64 = 2_000_000;
 /// A node that has turned a transaction away counts as asked for this long.
 const REFUSAL_US: u64 = 1_000_000;
 
+/// How long a process waits for its resignation.
+const RESIGNS_US: u64 = 5_000_000;
+
 /// A pause from this length on keeps the tail going, and counts as the use of an excuse.
 const PAUSE_US: u64 = 1_000_000;
 
@@ -238,6 +241,7 @@ impl<C: Clients> World<C> {
         monitor.refused.retain(|asked| time_us < asked.until_us);
         if monitor.is_strict {
             self.note_ready_nodes(time_us, &members);
+            self.stop_laggards(time_us, &members);
         }
         for (subject, excuse) in self.awaited_progress(time_us, &members) {
             self.run_clock(time_us, subject, excuse);
@@ -251,10 +255,25 @@ impl<C: Clients> World<C> {
         for host in members.iter().map(|node| &self.hosts[*node]) {
             let before = self.stalls.evaluated.insert(host.id(), host.evaluated());
             let goes_on = may_be_slow && before.flatten() < host.evaluated();
-            let has_progress =
-                |(standing, _)| is_ready(&standing) || goes_on && matches!(standing, Standing::Behind { .. });
-            if host.inspect(time_us).is_some_and(has_progress) {
+            let Some((standing, _)) = host.inspect(time_us) else {
+                continue;
+            };
+            if is_ready(&standing) || goes_on && matches!(standing, Standing::Behind { .. }) {
                 self.stalls.on_progress(Subject::Node(host.id()), time_us);
+            } else {
+                tracing::debug!(node = %host.id(), ?standing, bounds = ?Vec::from_iter(host.bounds()), "a node is not ready");
+            }
+        }
+    }
+
+    /// A process stops after a while even if it has not resigned. Here only one does whose replica is
+    /// too far behind to answer its calls, so that any other long resignation counts as a stall.
+    fn stop_laggards(&mut self, time_us: u64, members: &[usize]) {
+        for node in members {
+            let host = &mut self.hosts[*node];
+            let clock = self.stalls.clocks.get(&Subject::Node(host.id()));
+            if clock.is_some_and(|clock| clock.since_us + RESIGNS_US < time_us) {
+                host.stop_if_behind(time_us, &mut self.outside);
             }
         }
     }

@@ -364,6 +364,14 @@ impl Host {
         self.running = Some(Running::new(engine, gate, stores));
     }
 
+    /// Ends a resignation if one of the node's groups is seconds behind the others.
+    pub(in crate::world) fn stop_if_behind(&mut self, time_us: u64, outside: &mut Outside) {
+        let furthest = self.bounds().map(|(_, bound)| bound).max();
+        if self.evaluated() < furthest.map(|bound| bound.minus(std::time::Duration::from_secs(2))) {
+            self.trip(time_us, |trigger| *trigger == Trigger::Resigned, outside);
+        }
+    }
+
     /// Asks the node to resign.
     pub(in crate::world) fn resign(&mut self, time_us: u64, outside: &mut Outside) {
         self.step(time_us, 0, Input::Call(Caller::Resign, Call::Resign), outside);

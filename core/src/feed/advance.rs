@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use rand::Rng;
 use serde::{Deserialize, Serialize};
 
-use super::group_advance::GroupAdvance;
 use super::keys::{FeedName, Kind};
 use super::state::{BatchId, FeedState, Progress, Tracker, TrackerOrder, encoded, states_in};
 use crate::id::GroupId;
@@ -53,11 +52,6 @@ pub enum Advanced {
 impl Advance {
     pub(crate) fn is(thunk: &ThunkId) -> bool {
         thunk.name == Self::NAME
-    }
-
-    /// The same in a form that involves one group at a time; `None` if there is only one.
-    pub fn by_group(&self) -> Option<GroupAdvance> {
-        (self.groups > 1).then(|| GroupAdvance::first(self.clone()))
     }
 
     pub(super) fn order(&self) -> fn(Tracker) -> TrackerOrder {

@@ -42,11 +42,14 @@ pub struct GroupAdvanced {
     pub further: Vec<GroupAdvance>,
 }
 
-impl GroupAdvance {
-    pub(super) fn first(advance: Advance) -> Self {
-        Self(Part::First(advance))
+impl Advance {
+    /// The same in a form that involves one group at a time; `None` if there is only one.
+    pub fn by_group(&self) -> Option<GroupAdvance> {
+        (self.groups > 1).then(|| GroupAdvance(Part::First(self.clone())))
     }
+}
 
+impl GroupAdvance {
     /// Passes a state of the first group on to another one.
     pub(crate) fn further(name: &FeedName, group: u8, state: FeedState) -> Self {
         let name = name.clone();

@@ -30,6 +30,8 @@ impl<S: ReplicaState> Worker<S> {
             answer = self.shared.pipeline().damage.excuse(replica.heal(task))?.flatten();
             if replica.healing.wants_flush && !self.flushes.urged.contains(&group) {
                 self.flushes.urged.push(group);
+                // The node offers a snapshot only once it is told of the flush.
+                self.gauge.on_asked();
                 self.change.get_or_insert(Change::Flushes);
             }
         }

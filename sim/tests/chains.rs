@@ -49,7 +49,7 @@ fn each_bug_of_start_values_breaks_i_25() {
 
 #[test]
 fn calls_that_have_waited_for_a_majority_commit_together() {
-    let settings = "world.nodes_per_region=1 world.load_s=2.5 world.network.client_delay_ms=0.1 \
+    let settings = "world.nodes_per_region=1 world.load_s=2.5 world.warm_up_s=0 world.network.client_delay_ms=0.1 \
                     workload.clients_per_region=50 workload.arrivals.open.rate_per_s=4 workload.deadline_ms=10000 \
                     workload.quiet_regions=['eu','asia'] \
                     faults.crash=[{place='eu',at_s=0.5,restart_after_s=2},{place='asia',at_s=0.5,restart_after_s=2}]";

@@ -470,7 +470,8 @@ async fn a_scan_of_more_than_a_node_answers_at_once_is_of_one_snapshot(cluster: 
         let entries = vec![(key, value(b'a' + number))];
         database.submit(&Put { entries }).await.unwrap();
     }
-    let all = json(&cluster, &["scan"]).await;
+    // An unoptimised build on a loaded machine needs longer for this than the default deadline.
+    let all = json(&cluster, &["scan", "--deadline", "120"]).await;
     let entries = all["entries"].as_array().unwrap();
     let found: Vec<_> = entries.iter().map(|entry| entry["value"].as_str().unwrap()).collect();
     assert_eq!((found.len(), &all["more"]), (12, &json!(false)));

@@ -144,7 +144,7 @@ def test_flushes_that_hang_under_a_hot_key(cluster, prometheus):
 def follow(cluster, prometheus, spawn):
     address = f"127.0.0.1:{free_ports(1)[0]}"
     archive = cluster.directory / "archive"
-    follower = spawn(cluster.command("backup", archive, "--follow", f"--metrics={address}"))
+    follower = spawn(cluster.command("backup", archive, "--follow", "--deadline=60", f"--metrics={address}"))
     prometheus.urls = [*cluster.urls, f"http://{address}"]
 
     def is_restorable():

@@ -16,6 +16,7 @@ use std::rc::Rc;
 use plimsoll::id::{GroupId, NodeId};
 use plimsoll::protocol::node::Standing;
 use plimsoll::time::Hlc;
+use plimsoll_core::internal::engine::RESIGN_PATIENCE;
 
 use super::excuses::Excuse;
 use super::host::{Host, is_ready};
@@ -35,9 +36,6 @@ const BLOCKED_US: u64 = 2_000_000;
 
 /// A node that has turned a transaction away counts as asked for this long.
 const REFUSAL_US: u64 = 1_000_000;
-
-/// How long a process waits for its resignation.
-const RESIGNS_US: u64 = 5_000_000;
 
 /// A pause from this length on keeps the tail going, and counts as the use of an excuse.
 const PAUSE_US: u64 = 1_000_000;
@@ -272,7 +270,7 @@ impl<C: Clients> World<C> {
         for node in members {
             let host = &mut self.hosts[*node];
             let clock = self.stalls.clocks.get(&Subject::Node(host.id()));
-            if clock.is_some_and(|clock| clock.since_us + RESIGNS_US < time_us) {
+            if clock.is_some_and(|clock| clock.since_us + (RESIGN_PATIENCE.as_micros() as u64) < time_us) {
                 host.stop_if_behind(time_us, &mut self.outside);
             }
         }

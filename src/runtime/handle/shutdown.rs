@@ -12,10 +12,7 @@ use super::shared::check_runtime;
 use crate::protocol::{Query, ReadMode};
 use crate::runtime::mail::inbox::Event;
 use crate::time::Timestamp;
-use plimsoll_core::internal::engine::Call;
-
-/// How long a shutdown waits for the replicas to give back their holds.
-const RESIGN_PATIENCE: Duration = Duration::from_secs(5);
+use plimsoll_core::internal::engine::{Call, RESIGN_PATIENCE};
 
 /// How long it waits before that for a replica that lags behind the others of this process.
 const LAG_PATIENCE: Duration = Duration::from_secs(2);

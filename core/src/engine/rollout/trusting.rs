@@ -56,17 +56,22 @@ impl Trusting {
     /// same, this node is only heard by a detour.
     fn awaited_groups(&mut self, cx: &Context, now: Monotonic) -> BTreeSet<GroupId> {
         let before = std::mem::take(&mut self.silent);
-        let awaited = cx.owners().filter(|(group, node)| {
+        let mut awaited = BTreeSet::new();
+        // Only a host with groups lets calls wait for one.
+        for (group, node) in cx.host.nodes() {
             let members = &node.membership().members;
             let is_known = |member: &&NodeId| cx.hears(**member, now) && cx.root.build_of(**member).is_some();
-            members.iter().filter(is_known).count() < majority(members.len()) && {
-                let since = before.get(group).copied();
-                let since = since.unwrap_or_else(|| node.promised().max(node.watermark()));
-                self.silent.insert(*group, since);
-                node.watermark() <= since
+            if members.iter().filter(is_known).count() >= majority(members.len()) {
+                continue;
             }
-        });
-        awaited.map(|(group, _)| group).collect()
+            let since = before.get(&group).copied();
+            let since = since.unwrap_or_else(|| node.promised().max(node.watermark()));
+            self.silent.insert(group, since);
+            if node.watermark() <= since {
+                awaited.insert(group);
+            }
+        }
+        awaited
     }
 
     fn groups_without_majority(&self, cx: &Context, build: Build, now: Monotonic) -> BTreeSet<GroupId> {

@@ -58,8 +58,14 @@ impl Inbox {
         };
         self.bytes -= weight(received);
         received.retain_mut(|(_, given)| {
-            let completed = given.is_start().then(|| given.contribution().and_then(&complete));
-            completed.is_none_or(|found| found.map(|found| *given = Given::Present(Arc::new(found))).is_some())
+            if !given.is_start() {
+                return true;
+            }
+            let Some(completed) = given.contribution().and_then(&complete) else {
+                return false;
+            };
+            *given = Given::Present(Arc::new(completed));
+            true
         });
         self.bytes += weight(received);
     }

@@ -2,8 +2,8 @@
 //!
 //! `docs/internals/protocol.md` states its rules. [`Node::step`](node::Node::step) takes the time
 //! and one [`Input`]. It appends what the driver must do to a list of [`Effect`]s. The core does no
-//! I/O, reads no clock and draws no randomness. So the simulator and a real node are two thin
-//! drivers of the same code.
+//! I/O, reads no clock and draws no randomness. So the simulator and a real node run the same
+//! code.
 //!
 //! **The driver's contract.**
 //! - [`Input::Receive`]: only from a peer of the same cluster that the transport has authenticated.

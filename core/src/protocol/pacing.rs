@@ -1,11 +1,14 @@
-//! When a frame may go to a peer: at most once in each tick under load, and seldom while no
+//! When a frame may go to a peer: once in each round or tick under load, and seldom while no
 //! request waits.
 //!
 //! Time is cut into slots of one tick. Urgent are a record, and an acknowledgement or a promise
 //! that a request at the peer waits for. They go at once if the slot has a frame left, and
 //! otherwise at the beginning of the next slot. If many records share a slot, it has one frame. If
-//! there is hardly a record to share one, it has a few. Otherwise a lone client would wait for the
-//! next tick. See `docs/internals/protocol.md#cadence`.
+//! there is hardly a record to share one, it has a few.
+//!
+//! A *round* is what was awaited at one moment. If it becomes final within a tick, the slot begins
+//! afresh, so the network and the disks set the pace of a few clients, and the tick does not. See
+//! `docs/internals/protocol.md#cadence`.
 //!
 //! What a request at another node waits for is news for the peer, which evaluates the same records.
 //! News goes when the next slot has ended, except among three members that are near each other
@@ -23,7 +26,7 @@ use std::time::Duration;
 use super::config::Profile;
 use super::node_map::NodeMap;
 use crate::id::NodeId;
-use crate::time::Monotonic;
+use crate::time::{Hlc, Monotonic};
 
 /// A node is calm for this many times `active_for` after it was active: 10 s.
 const CALM_TIMES: u32 = 10;
@@ -43,8 +46,15 @@ const SLEEPING_TICK: Duration = Duration::from_secs(1);
 /// frames, down to one.
 const FRAMES_MAX: u64 = 4;
 
-/// From so many records in a slot on, a node is busy.
+/// From so many records in a slot or round on, a node is busy.
 const BUSY_RECORDS: u64 = 8;
+
+/// Larger rounds wait for the tick, since frames and syncs in between would take the processor time
+/// that their records need.
+pub(crate) const ROUND_RECORDS_MAX: u64 = 24;
+
+/// The same with groups, where every node awaits everything, so that a round costs far more frames.
+pub(crate) const GROUPS_ROUND_RECORDS_MAX: u64 = 3;
 
 /// How many frames an idle group joins within `suspect_after`. Its watermark lags by up to three.
 const IDLE_RIDES: u32 = 10;
@@ -65,11 +75,19 @@ pub(crate) struct Schedule {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Pacing {
     load: Load,
+    round: Option<Round>,
     active_since: Monotonic,
     active_until: Monotonic,
     calm_until: Monotonic,
     /// Whether an active node may wait for the quiet tick, if it has no news.
     is_quiet: bool,
+}
+
+#[derive(Clone, Copy, Debug, Hash)]
+struct Round {
+    /// The highest bound that a request at any node waited for when it began.
+    upto: Hlc,
+    slot: u64,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
@@ -112,8 +130,8 @@ impl PeerPace {
     }
 }
 
-/// How many records recent slots have carried. The count loses a quarter with each slot. So under a
-/// steady load, it is four times what one slot carries.
+/// How many records recent slots have carried. The count loses a quarter with each slot, and with
+/// each round that renews one. So under a steady load, it is four times what one of them carries.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 struct Load {
     slot: u64,
@@ -151,6 +169,7 @@ impl Pacing {
     pub(crate) fn new(now: Monotonic) -> Self {
         Self {
             load: Load::default(),
+            round: None,
             active_since: now,
             active_until: now,
             calm_until: now,
@@ -177,6 +196,34 @@ impl Pacing {
     pub(crate) fn on_records(&mut self, records: usize, now: Monotonic, profile: &Profile) {
         self.load.note(slot_at(now, profile), records as u64);
         self.stay_active(now, profile);
+    }
+
+    /// Notes that everything up to `watermark` is final, and that requests wait for `wanted`.
+    /// Returns whether a quick round of fewer than `records_max` has ended, which
+    /// [renews](Schedule::renew) the slot.
+    pub(crate) fn on_final(
+        &mut self,
+        watermark: Hlc,
+        wanted: Hlc,
+        records_max: u64,
+        now: Monotonic,
+        profile: &Profile,
+    ) -> bool {
+        let is_unchanged = self.round.map_or(wanted <= watermark, |round| watermark < round.upto);
+        if is_unchanged {
+            return false;
+        }
+        let slot = slot_at(now, profile);
+        let next = (wanted > watermark).then_some(Round { upto: wanted, slot });
+        // A round may have waited for a slot of its own, so the one after its first counts too.
+        let is_quick = std::mem::replace(&mut self.round, next).is_some_and(|round| slot <= round.slot + 1);
+        let records = self.load.at(slot);
+        let renews = is_quick && records < 4 * records_max;
+        if renews {
+            let records = records - records.div_ceil(4);
+            self.load = Load { slot, records };
+        }
+        renews
     }
 
     /// Whether so many records share a frame that its own cost no longer matters.
@@ -266,6 +313,11 @@ impl Schedule {
     /// Makes a frame to every peer due at once, because slots have another length from now on.
     pub(crate) fn restart(&mut self) {
         self.peers.values_mut().for_each(|pace| *pace = PeerPace::FIRST);
+    }
+
+    /// Gives every peer the frames of the present slot again.
+    pub(crate) fn renew(&mut self) {
+        self.peers.values_mut().for_each(|pace| pace.frames = 0);
     }
 
     /// Whether frames go to `peer`.
@@ -397,12 +449,9 @@ impl Schedule {
         let next = self
             .peers
             .values()
-            .map(|pace| {
-                if pace.urgent {
-                    pace.used + 1
-                } else {
-                    pace.next_slot(idle_slots)
-                }
+            .map(|pace| match pace.urgent {
+                true => pace.used + u64::from(pace.frames > 0),
+                false => pace.next_slot(idle_slots),
             })
             .min();
         next.map_or(Monotonic::NEVER, |slot| {
@@ -501,6 +550,34 @@ mod tests {
             sent / 100
         };
         assert_eq!([0, 1, 2, 4, 100].map(frames_a_tick), [4, 4, 3, 1, 1]);
+    }
+
+    /// How many rounds of so many records begin in 100 ticks, if each is final after `round_us`.
+    fn rounds(records: usize, round_us: u64) -> u64 {
+        let profile = Profile::lan();
+        let (mut pacing, mut schedule, mut due) = (Pacing::new(Monotonic(0)), Schedule::new([node(2)]), Vec::new());
+        let (mut now, mut rounds) = (Monotonic(0), 0);
+        while now < Monotonic(0).plus(100 * profile.active_tick) {
+            let (before, bound) = (Hlc::from_bits(rounds), Hlc::from_bits(rounds + 1));
+            pacing.on_records(records, now, &profile);
+            assert!(!pacing.on_final(before, bound, ROUND_RECORDS_MAX, now, &profile));
+            schedule.hurry_all();
+            now = schedule.wake_at(&pacing, now, &profile);
+            schedule.take_due(&pacing, now, &profile, &mut due);
+            assert_eq!(due, [node(2)]);
+            now = now.plus(Duration::from_micros(round_us));
+            if pacing.on_final(bound, bound, ROUND_RECORDS_MAX, now, &profile) {
+                schedule.renew();
+            }
+            rounds += 1;
+        }
+        rounds
+    }
+
+    #[test]
+    fn a_small_round_follows_the_last_one_at_once_and_a_large_one_waits_for_the_tick() {
+        assert_eq!([1, 4, 16].map(|records| rounds(records, 100)), [1_000; 3]);
+        assert!((100..=105).contains(&rounds(64, 100)));
     }
 
     #[test]

@@ -529,6 +529,10 @@ impl Step<'_> {
             }
         }
         self.release_reads();
+        let awaited = self.host.nodes().filter_map(|(_, node)| node.awaited_watermark());
+        let final_upto = awaited.fold(self.root.watermark(), Hlc::min);
+        let Node { state, process } = self.root;
+        state.end_round(process, final_upto, self.now.monotonic);
         let frames = &mut self.host.frames;
         frames.send(self.root, (self.raw, self.now), &mut self.out.effects);
     }

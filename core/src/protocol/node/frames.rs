@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use super::super::message::Message;
+use super::super::pacing::{GROUPS_ROUND_RECORDS_MAX, ROUND_RECORDS_MAX};
 use super::super::{Bug, Effect};
 use super::period::Period;
 use super::{GroupState, Process};
@@ -194,6 +195,18 @@ impl GroupState {
                 .max(self.front.stamped)
                 .plus(TIDIED_FOR);
         is_fresh.then(|| promised.plus(TIDIED_EVERY))
+    }
+
+    /// Lets the next frames go before the tick, if all that was awaited has quickly become final.
+    pub(crate) fn end_round(&mut self, process: &mut Process, final_upto: Hlc, now: Monotonic) {
+        let records_max = match self.has_groups {
+            true => GROUPS_ROUND_RECORDS_MAX,
+            false => ROUND_RECORDS_MAX,
+        };
+        let (wanted, profile) = (self.epochs.period.watermark().matrix().wanted(), &self.config.profile);
+        if process.pacing.on_final(final_upto, wanted, records_max, now, profile) {
+            self.links.schedule.renew();
+        }
     }
 
     /// Picks the peers that get a frame in this step, and makes the promise that it carries.

@@ -174,6 +174,12 @@ impl Node {
         }
     }
 
+    /// The watermark, if a request at any node waits for it to rise.
+    pub(crate) fn awaited_watermark(&self) -> Option<Hlc> {
+        let wanted = self.state.epochs.period.watermark().matrix().wanted();
+        Some(self.watermark()).filter(|watermark| *watermark < wanted)
+    }
+
     /// Whether many records share each frame.
     pub(crate) fn is_busy(&self, now: Monotonic) -> bool {
         self.process.pacing.is_busy(now, self.profile())

@@ -90,6 +90,9 @@ impl GroupState {
         self.persist(process, effects);
         self.advance(process, now, effects);
         self.send(process, raw, effects);
+        if !self.has_groups && !self.links.schedule.is_alone() {
+            self.end_round(process, self.watermark(), now.monotonic);
+        }
         let bounds = (self.watermark(), self.evaluated());
         let before = std::mem::replace(&mut self.epochs.bounds, bounds);
         assert!(

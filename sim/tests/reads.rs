@@ -15,7 +15,7 @@ use crate::{chosen_seeds, some_of};
 /// What the clients of a sweep do.
 #[derive(Clone, Copy)]
 enum Load {
-    /// The scenario's own calls, and live queries. Under so many writes, quorum reads fall back.
+    /// The scenario's own calls, and live queries. Under so many writes, distant witnesses are seldom asked.
     Live,
     /// Nearly all calls are strict reads, so that quorum reads are admitted.
     MostlyReads,
@@ -58,7 +58,7 @@ fn sweep(name: &str, seeds: Range<u64>, load: Load, expected: &[&str]) {
 }
 
 const LIVE: &[&str] = &["live-result", "live-vouched"];
-const QUORUM: &[&str] = &["quorum-read", "quorum-read-fallback", "short-page"];
+const QUORUM: &[&str] = &["quorum-read", "quorum-read-again", "quorum-read-fallback", "short-page"];
 
 #[test]
 fn reads_are_strict_and_live_queries_current() {

@@ -1,7 +1,7 @@
 //! A table's definition is deployed to nodes one at a time, while they write.
 
 use std::sync::RwLock;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use plimsoll::prelude::*;
@@ -145,4 +145,44 @@ async fn a_node_passes_a_record_of_its_former_definition_that_the_others_evaluat
     for node in [first, second, third] {
         node.shutdown().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn strict_pages_by_an_index_are_whole_and_current_beside_a_writer() {
+    let cluster = Cluster::new("table-strict-pages", 3);
+    let mut nodes = Vec::new();
+    for node in 1..=3 {
+        nodes.push(open(&cluster, node, 1).await);
+    }
+    nodes[0].table_ready("members").await.unwrap();
+    let client = Plimsoll::remote(cluster.credentials(None)).deadline(PATIENCE);
+    let client = (1..=3).fold(client, |client, node| client.node(node, cluster.address(node)));
+    let client = client.open().await.unwrap();
+    let joined = AtomicU64::new(100);
+    let writing = async {
+        for id in 100..140 {
+            nodes[id as usize % 3].submit(&Join::<1>(id)).await.unwrap();
+            joined.store(id + 1, Ordering::SeqCst);
+        }
+    };
+    let reading = async |handle: &Plimsoll| {
+        for size in [1, 2, 3, 7, 100].into_iter().cycle() {
+            let (least, mut ids, mut after) = (joined.load(Ordering::SeqCst), Vec::new(), None);
+            loop {
+                let scan = Scan::forward(BY_NAME.all(), size);
+                let page = handle.page(STRICT, INDEXED, scan, after.as_ref()).await.unwrap();
+                assert!(page.rows.len() == size || page.next.is_none());
+                ids.extend(page.rows.iter().map(|(id, _)| *id));
+                after = page.next;
+                if after.is_none() {
+                    break;
+                }
+            }
+            assert_eq!(ids, Vec::from_iter(100..least.max(100 + ids.len() as u64)));
+            if least == 140 && size == 100 {
+                break;
+            }
+        }
+    };
+    tokio::join!(writing, reading(&client), reading(&client), reading(&nodes[2]));
 }

@@ -47,6 +47,12 @@ pub trait Caller {
     fn may_be_relayed(&self) -> bool {
         false
     }
+
+    /// Whether this read is an attempt at a quorum read, and so strict whatever its mode says.
+    #[doc(hidden)]
+    fn is_testified(&self) -> bool {
+        false
+    }
 }
 
 /// A call to a replica. Each call is answered once, unless the replica stops before.

@@ -369,7 +369,8 @@ impl<C: Caller> Engine<C> {
                 return Some(protocol::Input::Change { request, change });
             }
             Call::Read { mode, query } => {
-                let request = callers.wait(cx, Waiting::Read(caller, (mode == ReadMode::Strict).then_some(at)));
+                let is_strict = mode == ReadMode::Strict || caller.is_testified();
+                let request = callers.wait(cx, Waiting::Read(caller, is_strict.then_some(at)));
                 return Some(protocol::Input::Read { request, mode, query });
             }
             Call::DryRun {

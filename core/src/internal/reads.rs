@@ -1,15 +1,19 @@
 //! What the shells need for strict reads, query functions and typed scans.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use serde::de::DeserializeOwned;
 
 use crate::codec::{self, Datum, DecodeError, EncodeError};
 use crate::engine::state::dry_run::is_active;
-use crate::engine::{Answer, Caller, LocalReader};
+use crate::engine::{Answer, Caller, ClientShare, LocalReader};
 use crate::executor::DryRun;
 use crate::id::TransactionId;
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::RECORD_BYTES_MAX;
 use crate::protocol::node::Node;
+use crate::protocol::node::check_size;
 use crate::query::{Query, ReadMode};
 use crate::table::{Indexing, KeyType, RowError, Table, TableKey, range_of};
 use crate::thunk::meter::Meter;
@@ -24,7 +28,7 @@ pub use crate::client::live_window::Window;
 pub use crate::engine::state::confined::may_read;
 pub use crate::protocol::node::witness::{Present, Testimony};
 pub use crate::table::key_scan::KeyScan;
-pub use crate::table::walk::{Filling, Found, Stuck, Walk};
+pub use crate::table::walk::{Filling, Found, Stuck, Walk, omit_entries};
 pub use crate::thunk::query::{Basis, Queried, first_expiry, query_id};
 
 /// A query that costs more, which takes about a millisecond, does not run on its caller's thread.
@@ -41,13 +45,26 @@ pub fn testimony_of(node: &Node) -> Option<Testimony> {
 }
 
 /// Counts a quorum read of this process in the replica's metrics.
-pub fn note_strict_read(reader: &LocalReader, lasted: std::time::Duration) {
+pub fn note_strict_read(reader: &LocalReader, lasted: Duration) {
     reader.note_strict_read(lasted);
 }
 
 /// What the reader's thread would answer, if that takes neither long nor the disk.
 pub fn answer_at_once(reader: &LocalReader, at: Hlc, query: &Query, caller: &impl Caller) -> Option<Answer> {
-    reader.answer(at, query, caller.share())
+    reader.answer(ReadMode::At(at), query, caller.share())
+}
+
+/// The same for an attempt at a quorum read, which the engine has not seen. Counts it as strict.
+pub fn answer_testified(
+    reader: &LocalReader,
+    mode: ReadMode,
+    query: &Query,
+    share: &Arc<ClientShare>,
+) -> Option<Answer> {
+    check_size(query).ok()?;
+    let answer = reader.answer(mode, query, Some(share))?;
+    reader.note_strict_read(Duration::ZERO);
+    Some(answer)
 }
 
 /// Whether a registry has a query function of this id.

@@ -45,7 +45,7 @@ pub struct Walk<'a> {
 /// A row that a walk has found.
 #[derive(Debug)]
 pub struct Found {
-    /// Its entry in the index.
+    /// Its entry in the index, unless that was [omitted](omit_entries).
     entry: Option<Key>,
     /// Its key.
     pub key: Key,
@@ -85,6 +85,17 @@ pub(crate) fn followed_into(query: &Query) -> Option<&KeyRange> {
             Some(range)
         }
         _ => None,
+    }
+}
+
+/// Takes the entries that [`Walk::fill`] does not need out of the answer to a walk's first query,
+/// if all their rows are there. The scan continues after the last entry, and a page, which reads
+/// one row more than it has, can end no earlier than at the entry before that.
+pub fn omit_entries(ranges: &mut [Vec<(Key, Versioned)>]) {
+    if let [entries, rows] = ranges
+        && entries.len() == rows.len()
+    {
+        entries.drain(..rows.len().saturating_sub(2));
     }
 }
 
@@ -166,10 +177,14 @@ impl<'a> Walk<'a> {
         ranges: Vec<Vec<(Key, Versioned)>>,
     ) -> Result<Vec<Found>, Stuck> {
         if !self.entries.is_empty() {
-            return Ok(self.take_rows(keys.into_iter()));
+            let mut rows = Vec::with_capacity(keys.len());
+            self.take_rows(keys.into_iter(), &mut rows);
+            return Ok(rows);
         }
         let mut ranges = ranges.into_iter();
         let (found, mut version) = (ranges.next().unwrap_or_default(), 0);
+        let followed = ranges.next().unwrap_or_default();
+        let count = found.len().max(followed.len());
         if self.is_by_index {
             let index = name_in(self.scan.range.start().as_bytes()).unwrap_or_default();
             let stuck = |why| Stuck::Index(index.to_owned(), why);
@@ -187,27 +202,27 @@ impl<'a> Walk<'a> {
         self.after.map_or(Ok(()), |after| after.check_version(version))?;
         (self.version, self.is_exhausted) = (
             Some(version),
-            found.len() < self.step() || self.scan.range.sole_key().is_some(),
+            count < self.step() || self.scan.range.sole_key().is_some(),
         );
-        self.scan.limit = self.scan.limit.saturating_sub(found.len());
+        self.scan.limit = self.scan.limit.saturating_sub(count);
         if let Some((last, _)) = found.last().filter(|_| !self.is_exhausted) {
             self.scan.range = self.scan.range.beyond(last, self.scan.direction);
         }
-        Ok(match self.is_by_index {
-            true => self.take_rows(ranges.flatten().map(|(_, row)| Some(row))),
-            false => found
-                .into_iter()
-                .map(|(key, stored)| Found {
-                    entry: None,
-                    key,
-                    stored,
-                })
-                .collect(),
-        })
+        let without_entry = |(key, stored)| Found {
+            entry: None,
+            key,
+            stored,
+        };
+        if !self.is_by_index {
+            return Ok(found.into_iter().map(without_entry).collect());
+        }
+        let (mut followed, mut rows) = (followed.into_iter(), Vec::with_capacity(count));
+        rows.extend(followed.by_ref().take(count - found.len()).map(without_entry));
+        self.take_rows(followed.map(|(_, row)| Some(row)), &mut rows);
+        Ok(rows)
     }
 
-    fn take_rows(&mut self, rows: impl Iterator<Item = Option<Versioned>>) -> Vec<Found> {
-        let mut found = Vec::with_capacity(self.entries.len());
+    fn take_rows(&mut self, rows: impl Iterator<Item = Option<Versioned>>, found: &mut Vec<Found>) {
         for row in rows {
             let Some(((entry, key), stored)) = self.entries.pop_front().zip(row) else {
                 self.scan.limit += 1;
@@ -220,7 +235,6 @@ impl<'a> Walk<'a> {
                 stored,
             });
         }
-        found
     }
 
     /// The position behind a row.

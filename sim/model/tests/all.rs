@@ -5,6 +5,7 @@ mod builds;
 mod claims;
 mod groups;
 mod machines;
+mod quorum_reads;
 mod scenes;
 mod search;
 mod states;

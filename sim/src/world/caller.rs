@@ -13,6 +13,8 @@ pub(super) enum Caller {
         client: usize,
         call: u64,
         about: Option<TransactionId>,
+        /// Whether the call is an attempt at a quorum read.
+        is_testified: bool,
     },
     /// A client that a planted bug has answered already.
     Answered,
@@ -47,6 +49,10 @@ impl driver::Caller for Caller {
 
     fn may_be_relayed(&self) -> bool {
         matches!(self, Self::Client { .. } | Self::Subscriber { .. } | Self::Consumer(_))
+    }
+
+    fn is_testified(&self) -> bool {
+        matches!(self, Self::Client { is_testified: true, .. })
     }
 
     fn sift(&self, found: &mut Changes) -> bool {

@@ -10,6 +10,7 @@ use plimsoll::client::failover::{Failure, Kind, Miss, Next, Question, Race, Reac
 use plimsoll::id::NodeId;
 use plimsoll::protocol::ReadMode;
 use plimsoll::time::Monotonic;
+use plimsoll_core::internal::client::Probing;
 
 use crate::cost::us;
 use crate::port::{ClientRequest, ClientResponse, RequestBody, ResponseBody};
@@ -87,7 +88,14 @@ impl Library {
     }
 
     /// A client makes a request with the handle of a node. `home` are the nodes with its data.
-    pub(super) fn on_request(&mut self, now_us: u64, node: usize, request: ClientRequest, home: &[NodeId]) {
+    pub(super) fn on_request(
+        &mut self,
+        now_us: u64,
+        node: usize,
+        request: ClientRequest,
+        home: &[NodeId],
+        is_testified: bool,
+    ) {
         let (kind, bytes) = match &request.body {
             RequestBody::Submit { arguments, .. } => (Kind::Transaction, arguments.as_bytes().len()),
             RequestBody::Resolve { .. } => (Kind::Transaction, 0),
@@ -103,6 +111,9 @@ impl Library {
         };
         let mut race = Race::new(question, Monotonic(now_us));
         race.prefer(home);
+        if is_testified {
+            race.set_testified();
+        }
         let call = Call {
             request,
             handle: node % self.handles.len(),
@@ -155,6 +166,11 @@ impl Library {
         if let Some(call) = self.calls.remove(&call) {
             self.end(call, None);
         }
+    }
+
+    /// The number that a client gave the request which a node has under this one.
+    pub(super) fn request_of(&self, attempt: u64) -> Option<u64> {
+        Some(self.attempts.get(&attempt)?.call)
     }
 
     /// A node sends an answer that is no result.

@@ -18,6 +18,7 @@ use plimsoll::thunk::Level;
 use plimsoll::time::Hlc;
 use plimsoll::time::Timestamp;
 use plimsoll::transaction::Transaction;
+use plimsoll_core::internal::reads::Testimony;
 use plimsoll_workload::random::Seed;
 
 use super::crash::Crash;
@@ -72,6 +73,8 @@ pub(super) struct Outside {
     pub(super) withholding: Option<usize>,
     /// The handles of the clients, if they use the library.
     pub(super) library: Option<Library>,
+    /// The open requests that are attempts at quorum reads, and what a node has last testified for each.
+    pub(super) testified: BTreeMap<u64, Option<Testimony>>,
     /// Over QUIC: the last frame of each link, if it was lost. It goes with the next one again.
     echoes: Option<BTreeMap<(usize, usize), Packet>>,
     pub(super) messages: MessageCounts,
@@ -159,6 +162,7 @@ impl Outside {
             cold: None,
             withholding: None,
             library: Library::new(scenario, &topology),
+            testified: BTreeMap::new(),
             echoes: (scenario.world.network.transport == Transport::Quic).then(BTreeMap::new),
             durability: Durability::new(topology.layout().cloned()),
             watcher: match topology.layout() {

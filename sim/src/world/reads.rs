@@ -65,11 +65,14 @@ struct Read {
     client: usize,
     call: u64,
     handle: Handle,
+    began: Monotonic,
     query: Query,
     /// `None` for a read that is not strict, or takes a promise.
     attempt: Option<Attempt>,
     /// The number of the request whose page it awaits.
     awaited: Option<u64>,
+    /// What a node has testified with the first page.
+    testimony: Option<Testimony>,
     /// The pages before that one.
     partial: Option<PartialRead>,
 }
@@ -155,9 +158,11 @@ impl<C: Clients> World<C> {
             client,
             call,
             handle: Handle { node, region },
+            began: Monotonic(now_us),
             query,
             attempt: None,
             awaited: None,
+            testimony: None,
             partial: None,
         };
         // An empty query only names a snapshot, and what will be read there is not known.
@@ -203,6 +208,7 @@ impl<C: Clients> World<C> {
             match attempt.step(|_| false) {
                 Step::Read(mode) => {
                     let query = read.query.clone();
+                    self.outside.testified.insert(self.reads.last_request + 1, None);
                     self.request_page(now_us, &mut read, PageRequest { mode, query });
                 }
                 Step::Ask(witness) => {
@@ -217,9 +223,16 @@ impl<C: Clients> World<C> {
                 Step::Done(verdict) => break verdict,
             }
         };
+        if attempt.has_waited() {
+            self.count_read("quorum-read-again");
+        }
         attempt.end(self.reads.witnesses.entry(read.handle).or_default());
-        if let (Some(library), Some(request)) = (&mut self.outside.library, read.awaited.take()) {
-            library.abandon(request);
+        if let Some(request) = read.awaited.take() {
+            self.outside.testified.remove(&request);
+            self.outside
+                .library
+                .iter_mut()
+                .for_each(|library| library.abandon(request));
         }
         match verdict {
             Verdict::Admitted(rows, _) => self.admit(now_us, &read, rows),
@@ -265,9 +278,11 @@ impl<C: Clients> World<C> {
         let Some(call) = self.reads.requests.remove(&request) else {
             return self.tell_client(now_us, client, ClientResponse { call: request, body });
         };
+        let testimony = self.outside.testified.remove(&request);
         let Some(mut read) = self.reads.take_awaiting(call, request) else {
             return;
         };
+        read.testimony = testimony.unwrap_or(read.testimony);
         let ResponseBody::Rows { at, answer: mut found } = body else {
             read.awaited = None;
             return self.on_read_failed(now_us, read, body);
@@ -321,7 +336,8 @@ impl<C: Clients> World<C> {
                 None => self.read_from_start(now_us, read, ReadMode::Strict),
             },
             Some(Attempt::Remote(mut attempt)) => {
-                attempt.on_result(dated);
+                let witnesses = self.reads.witnesses.entry(read.handle).or_default();
+                attempt.on_result(witnesses, dated, read.testimony);
                 self.advance_attempt(now_us, read, attempt);
             }
         }
@@ -351,8 +367,12 @@ impl<C: Clients> World<C> {
             }
             ReadEvent::Heard { call, node, testimony } => {
                 let witness = self.outside.topology.id_of(node);
+                // A simulated read shares no request, so its own left when it began.
+                let Some(began) = self.reads.open.get(&call).map(|read| read.began) else {
+                    return;
+                };
                 self.with_attempt(now_us, call, |attempt, witnesses| {
-                    attempt.on_testimony(witnesses, witness, testimony);
+                    attempt.on_testimony(witnesses, witness, began, testimony);
                 });
             }
             ReadEvent::ShortPage {

@@ -34,7 +34,8 @@ impl<C: Clients> World<C> {
         match &mut self.outside.library {
             Some(library) => {
                 let home = self.hosts[node].home_of(&request.body);
-                library.on_request(now_us, node, request, home.unwrap_or_default());
+                let is_testified = self.outside.testified.contains_key(&request.call);
+                library.on_request(now_us, node, request, home.unwrap_or_default(), is_testified);
             }
             None => self.hand_over(now_us, node, request),
         }

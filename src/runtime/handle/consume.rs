@@ -182,7 +182,7 @@ fn poll<'a>(database: &'a Plimsoll, consumer: &'a mut Consumer) -> Compiled<'a, 
         let mut step = consumer.look();
         loop {
             step = match step {
-                Step::Read(mode, query) => match database.read_page(mode, &query).await? {
+                Step::Read(mode, query) => match database.read_page(mode, &query, None).await? {
                     // A replica of this process may answer with the snapshot alone.
                     Page { at, end, .. } if mode == ReadMode::Strict && end == Some(PageEnd::default()) => {
                         Step::Read(ReadMode::At(at), query)

@@ -23,7 +23,7 @@ use crate::id::{Epoch, NodeId, TransactionId};
 use crate::key::{Key, KeyRange, Value};
 use crate::net;
 use crate::protocol::{Change, Refusal, Reply};
-use crate::runtime::mail::calls::{Calls, NotTaken};
+use crate::runtime::mail::calls::{Calls, NotTaken, Testifying};
 use plimsoll_core::internal::engine::Call;
 
 use crate::runtime::time::wall;
@@ -398,18 +398,25 @@ impl Plimsoll {
     pub(crate) async fn read_anywhere<A>(
         &self,
         kind: Kind,
+        testifying: Option<&Testifying>,
         home: &[NodeId],
         call: impl Fn(&Calls) -> Call,
         take: impl Fn(&Calls, Answer) -> Option<Result<A, SnapshotError>>,
     ) -> Result<A, ReadError> {
         check_runtime()?;
-        let send = |replica: &Calls| self.scoped(replica).send(call(replica));
+        let send = |replica: &Calls| match testifying {
+            Some(testifying) => self.scoped(replica).testifying(testifying.clone()).send(call(replica)),
+            None => self.scoped(replica).send(call(replica)),
+        };
         let found = |replica: &Calls, answer| {
             take(replica, answer)
                 .ok_or(Miss::Unknown(None))?
                 .map_err(Miss::Unreadable)
         };
         let mut running = Running::new(&self.shared, self.question(kind, 0));
+        if testifying.is_some() {
+            running.set_testified();
+        }
         running.prefer(home);
         match running.run(send, found).await {
             Ok(found) => Ok(found),

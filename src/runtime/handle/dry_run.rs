@@ -14,7 +14,7 @@ use crate::client::failover::{Kind, lacks_wrapper};
 use crate::driver::{Answer, Tried};
 use crate::key::{Key, Value};
 use crate::protocol::ReadMode;
-use crate::runtime::mail::calls::Calls;
+use crate::runtime::mail::calls::{Calls, Testifying};
 use crate::thunk::Thunk;
 use crate::time::Hlc;
 use crate::transaction::{Abort, Outcome, ThunkId, Transaction};
@@ -78,8 +78,10 @@ impl Plimsoll {
     ) -> Result<DryRun<Value>, DryRunError> {
         let registry = self.registry();
         let admit = |may_wrap| client::admit_dry_run(&registry, self.next_id(), (thunk, arguments), may_wrap);
-        let (at, run) = match self.try_out(mode, &admit(self.shared.may_wrap())?).await {
-            Err(ReadError::Refused(refusal)) if lacks_wrapper(&refusal) => self.try_out(mode, &admit(false)?).await?,
+        let (at, run) = match self.try_out(mode, &admit(self.shared.may_wrap())?, None).await {
+            Err(ReadError::Refused(refusal)) if lacks_wrapper(&refusal) => {
+                self.try_out(mode, &admit(false)?, None).await?
+            }
             tried => tried?,
         };
         let run = run.ok_or_else(|| DryRunError::NotRegistered(thunk.clone()))?;
@@ -101,6 +103,7 @@ impl Plimsoll {
         &'a self,
         mode: ReadMode,
         transaction: &'a Transaction,
+        testifying: Option<&'a Testifying>,
     ) -> Compiled<'a, Result<(Hlc, Tried), ReadError>> {
         Box::pin(async move {
             self.check_transaction(transaction).map_err(ReadError::Refused)?;
@@ -115,7 +118,9 @@ impl Plimsoll {
                 Answer::Tried(tried, _) => Some(tried),
                 _ => None,
             };
-            let (at, tried) = self.read_anywhere(Kind::DryRun(mode), &[], call, tried).await?;
+            let (at, tried) = self
+                .read_anywhere(Kind::DryRun(mode), testifying, &[], call, tried)
+                .await?;
             self.check_found(&tried).map_err(ReadError::Refused)?;
             Ok((at, tried))
         })

@@ -14,6 +14,7 @@ use super::error::{QueryError, ReadError};
 use crate::driver::LocalReader;
 use crate::key::Value;
 use crate::protocol::{ReadMode, Refusal};
+use crate::runtime::mail::calls::Testifying;
 use crate::runtime::remote::wire::unknown_query;
 use crate::runtime::threads::stack::try_on_evaluation_stack;
 use crate::thunk::QueryFn;
@@ -131,10 +132,10 @@ impl Plimsoll {
             let run = match by_testimony {
                 true => self
                     .shared
-                    .quickly(mode, |mode| self.run_once(mode, call))
+                    .quickly(mode, |mode, testifying| self.run_once(mode, call, testifying))
                     .await
                     .map(|(run, _)| run),
-                false => self.run_once(mode, call).await.map(|dated| dated.found),
+                false => self.run_once(mode, call, None).await.map(|dated| dated.found),
             };
             let run = match run {
                 Err(ReadError::Refused(Refusal::NotAdmitted { reason, .. }))
@@ -155,13 +156,18 @@ impl Plimsoll {
     }
 
     /// There is no run if the replica lacks the query.
-    async fn run_once(&self, mode: ReadMode, call: &Transaction) -> Result<Dated<Option<Queried>>, ReadError> {
+    async fn run_once(
+        &self,
+        mode: ReadMode,
+        call: &Transaction,
+        testifying: Option<Testifying>,
+    ) -> Result<Dated<Option<Queried>>, ReadError> {
         let mode = match mode {
             // The engine chooses a strict snapshot in the step in which it takes the call.
             ReadMode::Strict => mode,
             mode => self.local_mode(mode).await?,
         };
-        let (at, run) = self.try_out(mode, call).await?;
+        let (at, run) = self.try_out(mode, call, testifying.as_ref()).await?;
         let found = run.and_then(|run| reads::queried(at, run));
         let (at, until) = found
             .as_ref()

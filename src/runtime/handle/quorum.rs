@@ -4,20 +4,21 @@
 //! Replicas of this process testify through shared memory, and others while the read is under way.
 //! See `docs/internals/protocol.md#quorum-reads`.
 
-use std::collections::VecDeque;
 use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::future::{Fuse, FusedFuture, FutureExt};
+use futures_util::future::{Fuse, FutureExt, join_all};
 use plimsoll_core::internal::client::{Candidate, Dated, QuorumRead, Step, Verdict, covering_mode, local_mode};
 use plimsoll_core::internal::reads::{Present, Testimony, note_strict_read};
+use tokio::task::yield_now;
 
 use super::error::ReadError;
 use super::shared::{Network, Shared, check_runtime};
 use crate::id::NodeId;
 use crate::protocol::ReadMode;
+use crate::runtime::mail::calls::Testifying;
 use crate::runtime::mail::inbox::ReplicaHandle;
-use crate::time::Hlc;
+use crate::time::{Hlc, Monotonic};
 
 /// An attempt that ends when it is dropped, since its caller may go away at any time.
 struct Attempt<'a, T> {
@@ -31,9 +32,10 @@ impl<T> Attempt<'_, T> {
         self.machine.as_mut().expect("it is not being dropped")
     }
 
-    fn on_read(&mut self, result: Result<Dated<T>, ReadError>) {
+    fn on_read(&mut self, result: Result<Dated<T>, ReadError>, testifying: &Testifying) {
+        let (shared, testimony) = (self.shared, testifying.testimony.get().copied());
         match result {
-            Ok(dated) => self.machine().on_result(dated),
+            Ok(dated) => self.machine().on_result(&mut shared.witnesses(), dated, testimony),
             Err(ReadError::Deadline(deadline)) => self.machine().on_read_timed_out(deadline),
             Err(_) => self.machine().on_read_failed(),
         }
@@ -51,10 +53,12 @@ impl<T> Drop for Attempt<'_, T> {
 impl Shared {
     /// Reads in this mode, and a strict one by testimony if that works. Also returns a horizon: a
     /// caller that finds the result to depend on the time up to there must read again.
+    ///
+    /// `read` must pass its second argument on with its first request.
     pub(super) async fn quickly<T, F>(
         &self,
         mode: ReadMode,
-        read: impl Fn(ReadMode) -> F,
+        read: impl Fn(ReadMode, Option<Testifying>) -> F,
     ) -> Result<(T, Hlc), ReadError>
     where
         F: Future<Output = Result<Dated<T>, ReadError>>,
@@ -70,7 +74,7 @@ impl Shared {
         };
         match admitted {
             Some(admitted) => Ok(admitted),
-            None => Ok((read(mode).await?.found, Hlc::ZERO)),
+            None => Ok((read(mode, None).await?.found, Hlc::ZERO)),
         }
     }
 
@@ -104,13 +108,13 @@ impl Shared {
         Present::of(self.own.iter().filter_map(ReplicaHandle::testimony))
     }
 
-    async fn read_own<T, F>(&self, read: impl Fn(ReadMode) -> F) -> Option<(T, Hlc)>
+    async fn read_own<T, F>(&self, read: impl Fn(ReadMode, Option<Testifying>) -> F) -> Option<(T, Hlc)>
     where
         F: Future<Output = Result<Dated<T>, ReadError>>,
     {
         let present = self.present_here()?;
         let mode = local_mode(present, |bound| self.has_evaluated_here(bound))?;
-        let admitted = read(mode).await.ok()?.admitted(present)?;
+        let admitted = read(mode, None).await.ok()?.admitted(present)?;
         self.note_strict_read(Duration::ZERO);
         Some(admitted)
     }
@@ -122,7 +126,7 @@ impl Shared {
     async fn with_others<T, F>(
         &self,
         network: &dyn Network,
-        read: impl Fn(ReadMode) -> F,
+        read: impl Fn(ReadMode, Option<Testifying>) -> F,
     ) -> Result<Option<(T, Hlc)>, ReadError>
     where
         F: Future<Output = Result<Dated<T>, ReadError>>,
@@ -135,41 +139,51 @@ impl Shared {
             shared: self,
             machine: Some(machine),
         };
-        // All requests are sent at once. Their answers are taken in turn, since each one is needed.
-        let mut requested = VecDeque::new();
+        let testifying = Testifying::default();
+        let mut requests = Vec::new();
         let (mut reading, mut hearing) = (pin!(Fuse::terminated()), pin!(Fuse::terminated()));
         loop {
             match attempt.machine().step(|bound| self.has_evaluated_here(bound)) {
-                Step::Read(mode) => {
-                    reading.set(read(mode).fuse());
-                    // Polling sends it, ahead of the requests for testimony.
-                    if let Some(result) = reading.as_mut().now_or_never() {
-                        attempt.on_read(result);
-                    }
-                }
-                Step::Ask(node) => requested.push_back(request_testimony(network, node)),
+                Step::Read(mode) => reading.set(read(mode, Some(testifying.clone())).fuse()),
+                Step::Ask(node) => requests.push(self.request_testimony(network, node)),
                 Step::Wait => {
-                    if hearing.is_terminated()
-                        && let Some(next) = requested.pop_front()
-                    {
-                        hearing.set(next.fuse());
+                    if !requests.is_empty() {
+                        hearing.set(hear(std::mem::take(&mut requests), self.witnesses().are_shared()).fuse());
                     }
                     tokio::select! {
                         biased;
-                        result = &mut reading => attempt.on_read(result),
-                        (node, testimony) = &mut hearing => {
-                            attempt.machine().on_testimony(&mut self.witnesses(), node, testimony);
+                        result = &mut reading => attempt.on_read(result, &testifying),
+                        answers = &mut hearing => for (node, (asked_at, testimony)) in answers {
+                            attempt.machine().on_testimony(&mut self.witnesses(), node, asked_at, testimony);
                         }
                     }
                 }
                 Step::Done(Verdict::Admitted(found, horizon)) => {
-                    self.note_strict_read(self.now().since(began));
+                    // The engine counts the reads that have waited there.
+                    if !self.own.is_empty() && !attempt.machine().has_waited() {
+                        self.note_strict_read(self.now().since(began));
+                    }
                     return Ok(Some((found, horizon)));
                 }
                 Step::Done(Verdict::FallBack) => return Ok(None),
                 Step::Done(Verdict::TimedOut(deadline)) => return Err(ReadError::Deadline(deadline)),
             }
         }
+    }
+
+    /// Joins the next request for a node's testimony, which leaves when any of its reads polls it.
+    fn request_testimony(&self, network: &dyn Network, node: NodeId) -> impl Future<Output = Heard> + use<> {
+        let ask = || {
+            let (remote, clock) = (network.remote(node), self.clock());
+            async move {
+                let asked_at = clock();
+                match remote {
+                    Some(remote) => (asked_at, remote.testimony().await),
+                    None => (asked_at, None),
+                }
+            }
+        };
+        self.testimonies.join(node, ask).map(move |answer| (node, answer))
     }
 
     /// The nodes in other processes.
@@ -190,13 +204,14 @@ impl Shared {
     }
 }
 
-/// Sends the request now, and returns the future of its answer.
-fn request_testimony(network: &dyn Network, node: NodeId) -> impl Future<Output = (NodeId, Option<Testimony>)> + use<> {
-    let answer = network.remote(node).map(|remote| remote.testimony());
-    async move {
-        match answer {
-            Some(answer) => (node, answer.await),
-            None => (node, None),
-        }
+/// A witness, when it was asked, and its answer.
+type Heard = (NodeId, (Monotonic, Option<Testimony>));
+
+/// Sends the requests together, and waits for all answers, since each one is needed.
+async fn hear(requests: Vec<impl Future<Output = Heard>>, are_shared: bool) -> Vec<Heard> {
+    if are_shared {
+        // Other tasks that are about to read join these requests.
+        yield_now().await;
     }
+    join_all(requests).await
 }

@@ -59,6 +59,11 @@ impl<'a> Running<'a> {
         self.race.prefer(home);
     }
 
+    /// See [`Probing::set_testified`].
+    pub(super) fn set_testified(&mut self) {
+        self.race.set_testified();
+    }
+
     pub(super) fn race(&self) -> &Race {
         &self.race
     }

@@ -18,7 +18,7 @@ use crate::key::{Key, KeyRange, Value};
 use crate::limits::QUERY_PARTS_MAX;
 use crate::protocol::{Query, ReadMode, Scan};
 use crate::query::PageEnd;
-use crate::runtime::mail::calls::Calls;
+use crate::runtime::mail::calls::{Calls, Testifying};
 use crate::time::Hlc;
 use plimsoll_core::internal::cold::{self, ColdRead};
 use plimsoll_core::internal::engine::Call;
@@ -52,8 +52,8 @@ impl Plimsoll {
         mode: ReadMode,
         query: &'a Query,
     ) -> Compiled<'a, Result<(Rows, Hlc), ReadError>> {
-        let read = move |mode| async move {
-            let found = self.read_whole(mode, query).await?;
+        let read = move |mode, testifying: Option<Testifying>| async move {
+            let found = self.read_whole(mode, query, testifying.as_ref()).await?;
             let scanned = found.answer.ranges.iter().flatten().map(|(_, found)| found);
             Ok(Dated {
                 at: found.at,
@@ -64,14 +64,19 @@ impl Plimsoll {
         Box::pin(async move {
             match query.parts() {
                 // What will be read at this snapshot is not known.
-                0 => Ok((read(mode).await?.found, Hlc::ZERO)),
+                0 => Ok((read(mode, None).await?.found, Hlc::ZERO)),
                 _ => self.shared.quickly(mode, read).await,
             }
         })
     }
 
-    pub(super) async fn read_whole(&self, mode: ReadMode, query: &Query) -> Result<Rows, ReadError> {
-        let Page { at, found, end } = self.read_page(mode, query).await?;
+    pub(super) async fn read_whole(
+        &self,
+        mode: ReadMode,
+        query: &Query,
+        testifying: Option<&Testifying>,
+    ) -> Result<Rows, ReadError> {
+        let Page { at, found, end } = self.read_page(mode, query, testifying).await?;
         let answer = match Paged::first(query, at, found, end) {
             Paged::Whole(answer) => answer,
             // Few reads have a second page, so the others do not carry the future for it.
@@ -84,7 +89,7 @@ impl Plimsoll {
         loop {
             yield_now().await;
             let PageRequest { mode, query } = read.request();
-            let page = self.read_page(*mode, query).await?;
+            let page = self.read_page(*mode, query, None).await?;
             read = match read.on_page(page.found, page.end) {
                 Paged::Whole(answer) => return Ok(answer),
                 Paged::Partial(read) => read,
@@ -106,7 +111,12 @@ impl Plimsoll {
         })
     }
 
-    pub(super) async fn read_page(&self, mut mode: ReadMode, query: &Query) -> Result<Page, ReadError> {
+    pub(super) async fn read_page(
+        &self,
+        mut mode: ReadMode,
+        query: &Query,
+        testifying: Option<&Testifying>,
+    ) -> Result<Page, ReadError> {
         self.check_query(query).map_err(ReadError::Refused)?;
         if query.parts() > 0 || mode != ReadMode::Strict {
             mode = self.local_mode(mode).await?;
@@ -115,7 +125,7 @@ impl Plimsoll {
             Some(Ok(page)) => page,
             Some(Err(read)) => Box::pin(read_cold(self, read, mode, query)).await?,
             // To copy this large future would be much of the cost of a read on this thread.
-            None => Box::pin(ask(self, mode, query)).await?,
+            None => Box::pin(ask(self, mode, query, testifying)).await?,
         };
         match mode {
             ReadMode::Strict => self.shared.saw_present(page.at),
@@ -172,7 +182,7 @@ impl Pages {
             if self.0.has_begun() {
                 yield_now().await;
             }
-            let page = database.read_page(*mode, query).await?;
+            let page = database.read_page(*mode, query, None).await?;
             self.0.on_page(page.at, page.end.as_ref());
             Ok(Some(page))
         })
@@ -181,7 +191,12 @@ impl Pages {
 
 /// Asks the replicas for a page. If the snapshot must be waited for, a replica of this process is
 /// asked for the snapshot only, and the page is read on this thread.
-async fn ask(database: &Plimsoll, mode: ReadMode, query: &Query) -> Result<Page, ReadError> {
+async fn ask(
+    database: &Plimsoll,
+    mode: ReadMode,
+    query: &Query,
+    testifying: Option<&Testifying>,
+) -> Result<Page, ReadError> {
     let is_awaited =
         !matches!(mode, ReadMode::Snapshot | ReadMode::At(_)) && (1..=QUERY_PARTS_MAX).contains(&query.parts());
     let reads_here = |replica: &Calls| is_awaited && replica.is_here();
@@ -208,7 +223,9 @@ async fn ask(database: &Plimsoll, mode: ReadMode, query: &Query) -> Result<Page,
         _ => None,
     };
     let home = database.members_with(query).unwrap_or_default();
-    database.read_anywhere(Kind::Read(mode), &home, call, page).await
+    database
+        .read_anywhere(Kind::Read(mode), testifying, &home, call, page)
+        .await
 }
 
 /// Has a disk thread read a page. If it cannot, the replicas are asked, which say why.
@@ -222,7 +239,7 @@ async fn read_cold(database: &Plimsoll, read: ColdRead, mode: ReadMode, query: &
     );
     match page.await {
         Ok(page) => Ok(page),
-        Err(_) => ask(database, mode, query).await,
+        Err(_) => ask(database, mode, query, None).await,
     }
 }
 

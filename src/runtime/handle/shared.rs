@@ -8,13 +8,14 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use plimsoll_core::internal::client::Witnesses;
+use plimsoll_core::internal::reads::Testimony;
 use tokio::sync::watch;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
 
 use super::error::{ReadError, Unavailable};
 use super::subscribed::Subscribed;
-use super::together::StrictReads;
+use super::together::{Together, strict_snapshot};
 use crate::client::failover::{Reach, Router};
 use crate::driver::{Budget, Gate, LocalReader};
 use crate::groups::{GroupId, Layout};
@@ -112,7 +113,9 @@ pub(crate) struct Shared {
     /// When to try the wrapper again, in milliseconds after `began`; 0 if it was never refused.
     wrap_at_ms: AtomicU64,
     began: Instant,
-    strict_reads: StrictReads,
+    strict_reads: Together<(), Option<Hlc>>,
+    /// Requests for testimony. Each yields when it left, and its answer.
+    pub(super) testimonies: Together<NodeId, (Monotonic, Option<Testimony>)>,
     witnesses: Mutex<Witnesses>,
     pub(super) live: Arc<Subscribed>,
     /// The newest timestamp that any answer has named, in milliseconds since the Unix epoch.
@@ -176,7 +179,8 @@ impl Shared {
             probed: Mutex::default(),
             wrap_at_ms: AtomicU64::new(0),
             began: Instant::now(),
-            strict_reads: StrictReads::default(),
+            strict_reads: Together::default(),
+            testimonies: Together::default(),
             witnesses: Mutex::default(),
             live: Arc::default(),
             newest_ms: AtomicU64::new(0),
@@ -237,7 +241,13 @@ impl Shared {
 
     /// The time as the router counts it.
     pub(super) fn now(&self) -> Monotonic {
-        Monotonic(self.began.elapsed().as_micros() as u64)
+        self.clock()()
+    }
+
+    /// Tells that time without holding the handle.
+    pub(super) fn clock(&self) -> impl Fn() -> Monotonic + use<> {
+        let began = self.began;
+        move || Monotonic(began.elapsed().as_micros() as u64)
     }
 
     pub(super) fn instant(&self, at: Monotonic) -> Instant {
@@ -370,7 +380,7 @@ impl Shared {
             return Ok(None);
         }
         let next = || self.own[self.turn() % self.own.len()].calls.clone();
-        let awaited = self.strict_reads.join(next);
+        let awaited = self.strict_reads.join((), || strict_snapshot(next()));
         // Other tasks that are about to read join this one.
         yield_now().await;
         let found = timeout(self.deadline, awaited).await;

@@ -342,7 +342,7 @@ fn work(database: Plimsoll, ask: Ask, wrapped: Option<Content>) -> Work {
             Ask::Submit(transaction) => submit(&database, transaction, wrapped)
                 .await
                 .map_err(StagedError::Submit)?,
-            Ask::Find(mode, transaction) => Told::Found(match database.try_out(mode, &transaction).await {
+            Ask::Find(mode, transaction) => Told::Found(match database.try_out(mode, &transaction, None).await {
                 Ok((_, run)) => run.map(|run| run.found).unwrap_or_default(),
                 Err(ReadError::Snapshot(SnapshotError::Collected { .. })) => Footprint::new(),
                 Err(error) => return Err(StagedError::Read(error)),

@@ -11,6 +11,7 @@ use super::database::Plimsoll;
 use super::error::ReadError;
 use crate::groups::Layout;
 use crate::protocol::{Query, ReadMode, Refusal, Scan};
+use crate::runtime::mail::calls::Testifying;
 use crate::table::{Cursor, Indexing, Page, RowError, Table, TableKey};
 use crate::time::Hlc;
 
@@ -239,13 +240,17 @@ impl Plimsoll {
         table: &'static str,
         walk: &'a Walk<'w>,
     ) -> Compiled<'a, Result<(Walked<'w>, Hlc), ReadError>> {
-        Box::pin(self.shared.quickly(mode, move |mut mode| async move {
+        Box::pin(self.shared.quickly(mode, move |mut mode, testifying| async move {
+            let mut testifying = testifying.map(|testifying| Testifying {
+                omits_entries: true,
+                ..testifying
+            });
             let (mut rest, mut found, mut at) = (walk.clone(), Vec::new(), Hlc::ZERO);
             // With groups elsewhere, every group of the table would be asked, and none could
             // follow.
             rest.follows = self.layout().is_none_or(Layout::is_uniform);
             while let Some(query) = rest.query() {
-                match self.read_whole(mode, &query).await {
+                match self.read_whole(mode, &query, testifying.as_ref()).await {
                     // The scope may have only some rows of the table.
                     Err(ReadError::Refused(Refusal::OutOfScope { .. })) if rest.follows => rest.follows = false,
                     rows => {
@@ -258,7 +263,7 @@ impl Plimsoll {
                         } else {
                             found.extend(more)
                         }
-                        (at, mode) = (rows.at, ReadMode::At(rows.at));
+                        (at, mode, testifying) = (rows.at, ReadMode::At(rows.at), None);
                     }
                 }
             }

@@ -1,9 +1,10 @@
-//! Strict reads that begin together ask for one snapshot.
+//! Strict reads that begin together ask one question: for a snapshot, or for a node's testimony.
 //!
-//! A strict read sees what was answered before it began. So a snapshot that is asked for after
-//! several reads have begun is right for each of them. The first of them asks the replica when
-//! other tasks have had their turn, and those that begin until then join it.
+//! A strict read sees what was answered before it began. So a question that is asked after several
+//! reads have begun is right for each of them. The first of them asks when other tasks have had
+//! their turn, and those that begin until then join it.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::FutureExt;
@@ -15,34 +16,43 @@ use crate::runtime::mail::calls::Calls;
 use crate::time::Hlc;
 use plimsoll_core::internal::engine::Call;
 
-/// The snapshot for strict reads; `None` if the replica has not named one.
-pub(super) type Awaited = Shared<BoxFuture<'static, Option<Hlc>>>;
+type Awaited<T> = Shared<BoxFuture<'static, T>>;
 
-/// The strict reads that have begun, and for which no replica has been asked yet.
-#[derive(Default)]
-pub(super) struct StrictReads(Arc<Mutex<Option<Awaited>>>);
+/// The questions that reads have joined, and that have not been asked yet, by whom they are for.
+pub(super) struct Together<K, T>(Arc<Mutex<BTreeMap<K, Awaited<T>>>>);
 
-impl StrictReads {
-    /// Joins the reads that are about to ask. If there are none, the replica that `next` returns is
-    /// asked once the result is polled.
-    pub(super) fn join(&self, next: impl FnOnce() -> Calls) -> Awaited {
-        let mut begun = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let ask = || {
-            let (replica, place) = (next(), Arc::downgrade(&self.0));
+impl<K, T> Default for Together<K, T> {
+    fn default() -> Self {
+        Self(Arc::default())
+    }
+}
+
+impl<K: Copy + Ord + Send + 'static, T: Clone + Send + Sync + 'static> Together<K, T> {
+    /// Joins the reads that are about to ask. If there are none, `ask` gives the question, which
+    /// must do nothing until it is polled.
+    pub(super) fn join<F: Future<Output = T> + Send + 'static>(&self, whom: K, ask: impl FnOnce() -> F) -> Awaited<T> {
+        let mut unasked = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let first = || {
+            let (question, unasked) = (ask(), Arc::downgrade(&self.0));
             let asked = async move {
-                if let Some(place) = place.upgrade() {
+                if let Some(unasked) = unasked.upgrade() {
                     // Later reads may have to see more.
-                    place.lock().unwrap_or_else(PoisonError::into_inner).take();
+                    unasked.lock().unwrap_or_else(PoisonError::into_inner).remove(&whom);
                 }
-                let (mode, query) = (ReadMode::Strict, Query::default());
-                match replica.send(Call::Read { mode, query }).ok()?.await {
-                    Ok(Answer::Rows(Ok(page), _)) => Some(page.at),
-                    _ => None,
-                }
+                question.await
             };
             asked.boxed().shared()
         };
-        begun.get_or_insert_with(ask).clone()
+        unasked.entry(whom).or_insert_with(first).clone()
+    }
+}
+
+/// The snapshot for strict reads; `None` if the replica does not name one.
+pub(super) async fn strict_snapshot(replica: Calls) -> Option<Hlc> {
+    let (mode, query) = (ReadMode::Strict, Query::default());
+    match replica.send(Call::Read { mode, query }).ok()?.await {
+        Ok(Answer::Rows(Ok(page), _)) => Some(page.at),
+        _ => None,
     }
 }
 
@@ -56,18 +66,18 @@ mod tests {
     #[tokio::test]
     async fn reads_that_begin_before_the_replica_is_asked_share_its_answer_and_later_ones_ask_again() {
         let (replica, mut calls) = Calls::new(NodeId::new(1), Gate::new(1));
-        let reads = StrictReads::default();
+        let reads = Together::default();
         let answer = |at: u64| {
             let (at, found, end) = (Hlc::from_bits(at), executor::Answer::default(), None);
             Answer::Rows(Ok(Page { at, found, end }), HeldBytes::default())
         };
-        let [mut first, second] = [(); 2].map(|()| reads.join(|| replica.clone()));
+        let [mut first, second] = [(); 2].map(|()| reads.join((), || strict_snapshot(replica.clone())));
         assert!(
             calls.try_recv().is_err(),
             "nothing is asked before other tasks had their turn"
         );
         assert!((&mut first).now_or_never().is_none());
-        let third = reads.join(|| replica.clone());
+        let third = reads.join((), || strict_snapshot(replica.clone()));
         assert!(third.clone().now_or_never().is_none());
         for at in 1..3 {
             let (caller, _) = calls.try_recv().expect("it was asked");

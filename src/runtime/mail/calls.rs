@@ -22,7 +22,7 @@ use crate::transaction::Transaction;
 use plimsoll_core::internal::arguments::Ignored;
 use plimsoll_core::internal::engine::{Call, Input};
 use plimsoll_core::internal::healing::{self, HealingStatus};
-use plimsoll_core::internal::reads::Sieve;
+use plimsoll_core::internal::reads::{Sieve, Testimony};
 
 /// How many calls may wait until a replica takes them in.
 const CALLS_MAX: usize = 4_096;
@@ -44,6 +44,15 @@ pub(crate) enum Origin {
     Peer,
 }
 
+/// What a read asks of its node when it is an attempt at a quorum read.
+#[derive(Clone, Default)]
+pub(crate) struct Testifying {
+    /// What the first node to answer has testified before it read.
+    pub(crate) testimony: Arc<OnceLock<Testimony>>,
+    /// Whether the node may [omit entries](plimsoll_core::internal::reads::omit_entries).
+    pub(crate) omits_entries: bool,
+}
+
 /// Who waits for an answer.
 enum Waiter {
     Task(oneshot::Sender<Answer>),
@@ -58,6 +67,7 @@ struct Terms {
     origin: Origin,
     ignored: Option<Arc<Ignored>>,
     sieve: Option<Sieve>,
+    testifying: Option<Testifying>,
     /// The share of the client elsewhere for which calls are made, see [`Calls::of_client`].
     share: Option<Arc<ClientShare>>,
     /// The gate of the replica, which counts refusals.
@@ -82,6 +92,10 @@ impl Caller {
     /// The fields that the call's arguments have lost.
     pub(crate) fn ignored(&self) -> Option<&Ignored> {
         self.terms.ignored.as_deref()
+    }
+
+    pub(crate) fn testifying(&self) -> Option<&Testifying> {
+        self.terms.testifying.as_ref()
     }
 
     /// Answers the caller, which may no longer wait.
@@ -112,6 +126,10 @@ impl driver::Caller for Caller {
 
     fn may_be_relayed(&self) -> bool {
         !matches!(self.terms.origin, Origin::Peer)
+    }
+
+    fn is_testified(&self) -> bool {
+        self.terms.testifying.is_some()
     }
 
     fn share(&self) -> Option<&Arc<ClientShare>> {
@@ -171,6 +189,7 @@ impl Calls {
             origin: Origin::default(),
             ignored: None,
             sieve: None,
+            testifying: None,
             share: None,
             gate,
         });
@@ -202,6 +221,11 @@ impl Calls {
     /// The same channel for a call whose arguments have lost these fields.
     pub(crate) fn ignoring(self, ignored: Option<Arc<Ignored>>) -> Self {
         self.with(|terms| terms.ignored = ignored)
+    }
+
+    /// The same channel for an attempt at a quorum read.
+    pub(crate) fn testifying(&self, testifying: Testifying) -> Self {
+        self.clone().with(|terms| terms.testifying = Some(testifying))
     }
 
     /// The same channel for the feed of live queries.

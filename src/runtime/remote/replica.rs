@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::common::Common;
 use super::directory::Directory;
 use super::typing::{Sent, Typing};
-use super::wire::{Request, Response, decode, encode};
+use super::wire::{Found, Request, Response, decode, encode};
 use crate::codec::encode_plain;
 use crate::driver::{Answer, HeldBytes, ReplicaStatus, Ticket};
 use crate::id::NodeId;
@@ -406,6 +406,9 @@ impl Remote {
             if let Some(partition) = partition {
                 request = self.typing.within(request, partition);
             }
+            if let Some(testifying) = call.caller.testifying() {
+                request = self.typing.testified(request, testifying);
+            }
             call.sent = Sent::of(&request);
             Some((request, call))
         });
@@ -473,6 +476,10 @@ impl Remote {
         match response {
             Ok(Response::Reply(Reply::Settled(settlement))) => Some(Answer::Settled(settlement, HeldBytes::default())),
             Ok(Response::Reply(reply)) => Some(Answer::Reply(reply)),
+            Ok(Response::Testified(_, Found::Rows(page))) => Some(Answer::Rows(Ok(page), HeldBytes::default())),
+            Ok(Response::Testified(_, Found::Tried(at, tried))) => {
+                Some(Answer::Tried(Ok((at, tried)), HeldBytes::default()))
+            }
             Ok(Response::Rows(rows)) => Some(Answer::Rows(rows, HeldBytes::default())),
             Ok(Response::Tried(tried)) => Some(Answer::Tried(tried, HeldBytes::default())),
             Ok(Response::Changes(changes)) => Some(Answer::Changes(changes, HeldBytes::default())),
@@ -636,6 +643,9 @@ impl UnderWay {
 
     /// If the result is unknown, the caller is dropped without an answer, which tells it so.
     fn end(self, response: Result<Response, NoResponse>) {
+        if let (Ok(Response::Testified(testimony, _)), Some(testifying)) = (&response, self.caller.testifying()) {
+            testifying.testimony.get_or_init(|| *testimony);
+        }
         let answer = self
             .counted
             .0

@@ -8,8 +8,9 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use plimsoll_core::internal::arguments::Ignored;
 use plimsoll_core::internal::builds::Called;
 
-use super::wire::{Request, Response, Typed};
-use crate::runtime::mail::calls::Origin;
+use super::wire::{Request, Response, Typed, encode};
+use crate::key::Value;
+use crate::runtime::mail::calls::{Origin, Testifying};
 use crate::thunk::Registry;
 
 const SIGNED: u8 = 0;
@@ -23,6 +24,8 @@ pub(super) struct Typing {
     form: AtomicU8,
     /// Whether its release cannot be told of ignored fields and of partitions, as before 0.4.0.
     lacks_extensions: AtomicBool,
+    /// Whether its release does not testify with a result, as before 0.5.0.
+    lacks_testified: AtomicBool,
 }
 
 /// Which kind of request has carried a call.
@@ -31,6 +34,7 @@ pub(super) enum Sent {
     Plain,
     Typed,
     Extended,
+    Testified,
 }
 
 impl Sent {
@@ -38,6 +42,7 @@ impl Sent {
         match request {
             Request::Typed(_) => Self::Typed,
             Request::Ignoring(..) | Request::Within(..) => Self::Extended,
+            Request::Testified { .. } => Self::Testified,
             _ => Self::Plain,
         }
     }
@@ -47,6 +52,7 @@ impl Typing {
     pub(super) fn reset(&self) {
         self.form.store(SIGNED, Ordering::Relaxed);
         self.lacks_extensions.store(false, Ordering::Relaxed);
+        self.lacks_testified.store(false, Ordering::Relaxed);
     }
 
     /// The request in the form that the node needs. A member `relays` every call in this way.
@@ -103,10 +109,24 @@ impl Typing {
         }
     }
 
+    /// Asks for a testimony with the result of a read, if the node can give one.
+    pub(super) fn testified(&self, read: Request, testifying: &Testifying) -> Request {
+        match self.lacks_testified.load(Ordering::Relaxed) {
+            true => read,
+            false => Request::Testified {
+                read: Value::new(encode(&read)),
+                omits_entries: testifying.omits_entries,
+            },
+        }
+    }
+
     /// Takes the response to a request. Returns whether that must be sent in another form.
     pub(super) fn learns_from(&self, sent: Sent, response: &Response) -> bool {
         match (sent, response) {
-            (Sent::Typed | Sent::Extended, Response::OtherSignature) => self.form.store(NAMED, Ordering::Relaxed),
+            (Sent::Typed | Sent::Extended | Sent::Testified, Response::OtherSignature) => {
+                self.form.store(NAMED, Ordering::Relaxed)
+            }
+            (Sent::Testified, Response::Malformed(_)) => self.lacks_testified.store(true, Ordering::Relaxed),
             (Sent::Extended, Response::Malformed(_)) => self.lacks_extensions.store(true, Ordering::Relaxed),
             (Sent::Typed, Response::Malformed(_)) => self.form.store(PLAIN, Ordering::Relaxed),
             _ => return false,

@@ -96,6 +96,14 @@ pub(crate) enum Request {
     Within(Typed, u64),
     /// Asks for the calls and times of the program's functions.
     Figures,
+    /// An attempt at a quorum read: the node testifies, and reads in its
+    /// [mode for that](plimsoll_core::internal::client::testified_mode).
+    Testified {
+        /// An encoded read or dry run. As a `Request` it could be nested without end.
+        read: Value,
+        /// Whether the node may [omit entries](plimsoll_core::internal::reads::omit_entries).
+        omits_entries: bool,
+    },
 }
 
 /// Those keys, and the active build.
@@ -179,10 +187,21 @@ impl Request {
         Some((request, None))
     }
 
+    /// The mode of a read or a dry run.
+    pub(crate) fn mode_mut(&mut self) -> Option<&mut ReadMode> {
+        match self {
+            Self::Read { mode, .. } | Self::DryRun { mode, .. } => Some(mode),
+            Self::Typed(call) | Self::Ignoring(call, _) => call.dry_run.as_mut(),
+            _ => None,
+        }
+    }
+
     /// Whether the request changes nothing, and every node would answer it with as much data.
     pub(crate) fn is_read(&self) -> bool {
-        matches!(self, Self::Read { .. } | Self::DryRun { .. } | Self::Changes(_))
-            || matches!(self, Self::Typed(call) | Self::Ignoring(call, _) if call.dry_run.is_some())
+        matches!(
+            self,
+            Self::Read { .. } | Self::DryRun { .. } | Self::Changes(_) | Self::Testified { .. }
+        ) || matches!(self, Self::Typed(call) | Self::Ignoring(call, _) if call.dry_run.is_some())
     }
 }
 
@@ -227,6 +246,15 @@ pub(crate) enum Response {
     Uptime(Duration),
     LongRuns(Vec<LongRun>),
     Figures(Vec<Figures>),
+    /// A result, and what the node has testified before it read.
+    Testified(Testimony, Found),
+}
+
+/// The result of a read or a dry run.
+#[derive(Clone, Debug, Encode, Decode)]
+pub(crate) enum Found {
+    Rows(Page),
+    Tried(Hlc, Tried),
 }
 
 /// A response, and the bytes that the replica holds for it until it is sent.
@@ -243,6 +271,15 @@ impl Response {
             // The release before has no groups in a cluster.
             Self::Layout(None) | Self::Malformed(_) => Some(None),
             _ => None,
+        }
+    }
+
+    /// Adds a testimony, if this is the result of a read or a dry run.
+    pub(crate) fn with_testimony(self, testimony: Testimony) -> Self {
+        match self {
+            Self::Rows(Ok(page)) => Self::Testified(testimony, Found::Rows(page)),
+            Self::Tried(Ok((at, tried))) => Self::Testified(testimony, Found::Tried(at, tried)),
+            other => other,
         }
     }
 

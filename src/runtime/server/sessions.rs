@@ -3,6 +3,8 @@
 //! This runs on the event loop. A request that only the replica answers is passed on at once, with
 //! the duty to answer it, so transactions and reads need no task of their own.
 
+mod testified;
+
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -38,6 +40,7 @@ use plimsoll_core::internal::builds::{Active, Called};
 use plimsoll_core::internal::engine::Call;
 use plimsoll_core::internal::reads::{Interest, Poll, is_query, query_call, query_id};
 use plimsoll_core::internal::restores::{Marking, marking, may_restore};
+use testified::Testified;
 
 /// How long a client waits here for changes of a range, or for other silent nodes, before the
 /// answer is that there are none. The client itself waits longer before it gives up on the node.
@@ -96,6 +99,8 @@ struct Session {
     respond: Respond,
     /// The same for transactions that are [`confined`].
     respond_confined: Respond,
+    /// What to add to the result, if this session stands for one attempt at a quorum read.
+    testified: Option<Testified>,
 }
 
 /// What the requests of a batch share.
@@ -169,7 +174,23 @@ impl Session {
             interest: Mutex::default(),
             respond: Arc::clone(&respond),
             respond_confined: Arc::new(move |answer| respond(kept_to_scope(answer))),
+            testified: None,
         })
+    }
+
+    /// The session for one request whose call has terms of its own.
+    fn for_one(&self, calls: Calls) -> Self {
+        Self {
+            served: Arc::clone(&self.served),
+            caller: self.caller.clone(),
+            client: Arc::clone(&self.client),
+            calls,
+            speaks: self.speaks,
+            interest: Mutex::default(),
+            respond: Arc::clone(&self.respond),
+            respond_confined: Arc::clone(&self.respond_confined),
+            testified: self.testified,
+        }
     }
 
     fn arrival(&self) -> Arrival {
@@ -182,15 +203,23 @@ impl Session {
 
     /// Answers a request or passes it on. Returns the rest of the work if that has to wait.
     fn take(self: &Arc<Self>, arrival: &Arrival, bytes: Bytes, duty: Duty) -> Option<Later> {
+        match decode(&bytes) {
+            Ok(Request::Testified { read, omits_entries }) => self.take_testified(arrival, &read, omits_entries, duty),
+            Ok(request) => self.take_request(arrival, request, duty),
+            Err(error) => self.dispatch(arrival, Err(Response::Malformed(error).into()), duty),
+        }
+    }
+
+    #[inline]
+    fn take_request(self: &Arc<Self>, arrival: &Arrival, request: Request, duty: Duty) -> Option<Later> {
         let mut partition = None;
-        let (mut request, ignored) = match decode(&bytes) {
-            Ok(Request::Within(call, first)) => {
+        let (mut request, ignored) = match request {
+            Request::Within(call, first) => {
                 partition = Some(first);
                 (Request::Typed(call), None)
             }
-            Ok(Request::Ignoring(call, ignored)) => (Request::Typed(call), Some(ignored)),
-            Ok(request) => (request, None),
-            Err(error) => return self.dispatch(arrival, Err(Response::Malformed(error).into()), duty),
+            Request::Ignoring(call, ignored) => (Request::Typed(call), Some(ignored)),
+            request => (request, None),
         };
         let relayed = match (&mut request, &self.caller) {
             (Request::Typed(call), Caller::Node(peer)) if self.served.code.rollout().members.contains_key(peer) => self
@@ -233,16 +262,7 @@ impl Session {
                 Err(reason) => Err(self.refused(Refusal::NotAdmitted { node, reason }).into()),
             }
         });
-        let session = Arc::new(Self {
-            served: Arc::clone(&self.served),
-            caller: self.caller.clone(),
-            client: Arc::clone(&self.client),
-            calls: self.calls.clone().ignoring(Some(ignored)),
-            speaks: self.speaks,
-            interest: Mutex::default(),
-            respond: Arc::clone(&self.respond),
-            respond_confined: Arc::clone(&self.respond_confined),
-        });
+        let session = Arc::new(self.for_one(self.calls.clone().ignoring(Some(ignored))));
         session.dispatch(arrival, request, duty)
     }
 
@@ -519,7 +539,10 @@ impl Session {
 
     async fn answer_later(self: Arc<Self>, request: Request, duty: Duty) {
         let (genesis, _) = self.served.started.get().expect("the request was taken");
-        let (answered, speaks) = (self.answer(genesis, request).await, self.speaks);
+        let (mut answered, speaks) = (self.answer(genesis, request).await, self.speaks);
+        if let Some(testified) = self.testified {
+            answered = testified.complete(answered);
+        }
         by_size(answered.held.bytes(), move || duty.answer(encoded(answered, speaks))).await;
     }
 
@@ -538,6 +561,7 @@ impl Session {
             | Request::Trace(_)
             | Request::Code
             | Request::Testimony
+            | Request::Testified { .. }
             | Request::Written(_)
             | Request::Groups
             | Request::Health => {

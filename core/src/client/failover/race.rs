@@ -117,6 +117,8 @@ pub struct Race {
     home: Vec<NodeId>,
     /// `None` unless this is a dry run whose shell sends probes.
     probe: Option<Probe>,
+    /// Whether this is the read of an attempt at a quorum read.
+    is_testified: bool,
     /// From when an impatient question counts its time. A dry run may be refused after it has
     /// waited for its snapshot, if that has another build, so it counts from the first refusal.
     impatient_from: Option<Monotonic>,
@@ -139,6 +141,10 @@ pub trait Probing {
     #[must_use]
     fn probing(self) -> Self;
 
+    /// Notes that this read is an attempt at a quorum read. It may wait as long as a promise
+    /// would, but mostly waits for nothing, and so says nothing of how long a quorum takes.
+    fn set_testified(&mut self);
+
     /// After [`Next::Wait`]: the place to which to send an empty read now, and its mode.
     fn take_probe(&mut self, now: Monotonic) -> Option<(usize, ReadMode)>;
 
@@ -159,6 +165,10 @@ impl Probing for Race {
         self
     }
 
+    fn set_testified(&mut self) {
+        self.is_testified = true;
+    }
+
     #[inline]
     fn holds_router(&self) -> bool {
         self.hedges > 0 || !self.open.is_empty()
@@ -174,7 +184,8 @@ impl Probing for Race {
             return None;
         };
         self.probe = Some(Probe::Sent(place, now));
-        Some((place, mode))
+        // The dry run may be waiting for the node's testimony, which its own mode does not name.
+        Some((place, if self.is_testified { ReadMode::Strict } else { mode }))
     }
 
     fn on_probe_answered(&mut self, router: &mut Router, now: Monotonic) {
@@ -237,6 +248,7 @@ impl Race {
             backoff: PAUSE,
             home: Vec::new(),
             probe: None,
+            is_testified: false,
             impatient_from: (!matches!(question.kind, Kind::DryRun(_))).then_some(now),
         }
     }
@@ -286,7 +298,7 @@ impl Race {
                     };
                     Stage::Awaiting {
                         place,
-                        until: now.plus(router.patience(self.read_pace(), 0).max(least)),
+                        until: now.plus(self.patience(router, self.read_pace()).max(least)),
                         was_suspect,
                     }
                 }
@@ -401,10 +413,19 @@ impl Race {
 
     fn read_pace(&self) -> Pace {
         match self.question.kind {
+            _ if self.is_testified => Pace::Local,
             Kind::Read(mode) | Kind::DryRun(mode) if matches!(mode, ReadMode::Snapshot | ReadMode::At(_)) => {
                 Pace::Local
             }
             Kind::Read(_) | Kind::DryRun(_) | Kind::Transaction => Pace::Quorum,
+        }
+    }
+
+    fn patience(&self, router: &Router, pace: Pace) -> Duration {
+        let usual = router.patience(pace, self.question.bytes);
+        match self.is_testified {
+            true => usual.max(router.patience(Pace::Quorum, 0)),
+            false => usual,
         }
     }
 
@@ -425,7 +446,7 @@ impl Race {
             1
         };
         let patiences = [
-            pace.map(|pace| router.patience(pace, self.question.bytes) / part),
+            pace.map(|pace| self.patience(router, pace) / part),
             was_suspect.then_some(SUSPECT_PATIENCE),
         ];
         let patience = patiences.into_iter().flatten().min();

@@ -9,7 +9,7 @@
 //! attempt = QuorumRead::begin(witnesses, ..), or else take a promise
 //! loop {
 //!     match attempt.step(..) {
-//!         Read(mode) => start the read
+//!         Read(mode) => start the read, at a node that testifies with its result
 //!         Ask(node) => request the node's testimony
 //!         Wait => pass the next testimony or the end of the read to the attempt
 //!         Done(verdict) => break
@@ -27,7 +27,7 @@ mod witnesses;
 
 use std::time::Duration;
 
-pub use witnesses::{Candidate, Witnesses};
+pub use witnesses::{Candidate, ReadBug, Witnesses};
 
 use crate::id::NodeId;
 use crate::protocol::node::witness::{Present, Testimony};
@@ -49,15 +49,24 @@ pub fn covering_mode(present: Present) -> ReadMode {
     ReadMode::After(Timestamp::last_at(present.records))
 }
 
-/// The mode in which to read a replica of the caller's process. There is none if no such replica
-/// `has_evaluated` the records of `present`, since a promise comes about as soon as they would.
+/// The mode in which a node reads for an attempt that asks for `mode`, when it testifies to `own`.
+#[inline]
+pub fn testified_mode(mode: ReadMode, own: Option<Testimony>) -> ReadMode {
+    match (mode, own) {
+        (ReadMode::Snapshot, Some(own)) => covering_mode(own.present),
+        _ => mode,
+    }
+}
+
+/// The mode in which to read an embedded database. There is none if no replica `has_evaluated` the
+/// records of `present`, since a promise comes about as soon as they would.
 #[inline]
 pub fn local_mode(present: Present, has_evaluated: impl FnOnce(Hlc) -> bool) -> Option<ReadMode> {
     has_evaluated(present.records).then(|| covering_mode(present))
 }
 
 /// The result of a read, and for how long it holds unless something is written.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Dated<T> {
     /// The result.
     pub found: T,
@@ -81,7 +90,8 @@ impl<T> Dated<T> {
 /// What to do next for a [`QuorumRead`].
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step<T> {
-    /// Start the read in this mode, and take the next step without waiting for it.
+    /// Start a read that the node makes in its [`testified_mode`] for this one, and take the next
+    /// step without waiting for it.
     Read(ReadMode),
     /// Request this node's testimony, and take the next step without waiting for it.
     Ask(NodeId),
@@ -92,7 +102,7 @@ pub enum Step<T> {
 }
 
 /// The outcome of a [`QuorumRead`].
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict<T> {
     /// The result is strict. It comes with its [horizon](Dated::admitted).
     Admitted(T, Hlc),
@@ -103,23 +113,33 @@ pub enum Verdict<T> {
 }
 
 /// One attempt at a quorum read. It must be [ended](QuorumRead::end), with or without a verdict.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct QuorumRead<T> {
-    /// Whether the caller's process has a replica. Reading that takes no time, so it is read after
-    /// the testimonies have come. A remote replica is read while they travel.
+    began: Monotonic,
+    /// Whether the caller's process has a replica. That is read once, after the testimonies have
+    /// come. A remote replica is read while they travel, and again if a witness knows of more.
     has_local_replica: bool,
     /// The witnesses that owe a testimony. The last `unasked` of them have no request yet.
     awaited: Vec<NodeId>,
     unasked: usize,
+    /// At most one of each node.
     testimonies: Vec<Testimony>,
     stage: Stage<T>,
+    /// Whether a read has had to wait for the records of a witness.
+    has_waited: bool,
+    planted: Option<ReadBug>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Stage<T> {
     Unread,
-    Reading,
-    Read(Dated<T>),
+    /// A read is under way that covers only what its own node testifies to.
+    ReadingFirst,
+    /// Its result, and whether that node has testified.
+    ReadFirst(Dated<T>, bool),
+    /// A read is under way that covers all testimonies.
+    ReadingLast,
+    ReadLast(Dated<T>),
     /// The attempt cannot succeed any more, and the next step says so.
     Failed(Verdict<T>),
     Done {
@@ -145,11 +165,14 @@ impl<T> QuorumRead<T> {
             None => (Vec::new(), Stage::Failed(Verdict::FallBack)),
         };
         Some(Self {
+            began: now,
             has_local_replica,
             unasked: awaited.len(),
             awaited,
             testimonies,
             stage,
+            has_waited: false,
+            planted: witnesses.planted,
         })
     }
 
@@ -160,59 +183,106 @@ impl<T> QuorumRead<T> {
     ///
     /// An earlier step has returned the verdict.
     pub fn step(&mut self, has_evaluated: impl FnOnce(Hlc) -> bool) -> Step<T> {
-        match std::mem::replace(&mut self.stage, Stage::Reading) {
+        match self.stage {
             Stage::Done { .. } => panic!("a quorum read has one verdict"),
-            Stage::Failed(verdict) => self.finish(verdict),
-            Stage::Unread if !self.has_local_replica => Step::Read(ReadMode::Snapshot),
-            stage if !self.awaited.is_empty() => {
-                self.stage = stage;
-                self.ask_next()
+            Stage::Failed(_) => {}
+            Stage::Unread if !self.has_local_replica => {
+                self.stage = Stage::ReadingFirst;
+                return Step::Read(ReadMode::Snapshot);
             }
-            stage => match (Present::of(self.testimonies.iter().copied()), stage) {
-                (None, _) => self.finish(Verdict::FallBack),
-                (Some(present), Stage::Unread) => match local_mode(present, has_evaluated) {
-                    Some(mode) => Step::Read(mode),
-                    None => self.finish(Verdict::FallBack),
-                },
-                (Some(present), Stage::Read(dated)) => match dated.admitted(present) {
-                    Some((found, horizon)) => self.finish(Verdict::Admitted(found, horizon)),
-                    None => self.finish(Verdict::FallBack),
-                },
-                (Some(_), _) => Step::Wait,
-            },
+            _ if !self.awaited.is_empty() => return self.ask_next(),
+            Stage::ReadingFirst | Stage::ReadingLast => return Step::Wait,
+            Stage::Unread | Stage::ReadFirst(..) | Stage::ReadLast(_) => {}
+        }
+        let present = Present::of(self.testimonies.iter().copied());
+        let (dated, present) = match (std::mem::replace(&mut self.stage, Stage::ReadingLast), present) {
+            (Stage::Failed(verdict), _) => return self.finish(verdict),
+            (_, None) => return self.finish(Verdict::FallBack),
+            (Stage::Unread, Some(present)) => {
+                self.has_waited = !has_evaluated(present.records);
+                return Step::Read(covering_mode(present));
+            }
+            // A node that gave no testimony may be far behind, and only a promise makes it say so.
+            // A row that expires below the horizon would do so in the next result as well.
+            (Stage::ReadFirst(dated, true), Some(present))
+                if dated.at < present.records && present.horizon < dated.until =>
+            {
+                self.has_waited = true;
+                return Step::Read(covering_mode(present));
+            }
+            (Stage::ReadLast(dated), Some(present)) if self.planted == Some(ReadBug::LastSkipsHorizon) => {
+                return self.finish(Verdict::Admitted(dated.found, present.horizon));
+            }
+            (Stage::ReadFirst(dated, _) | Stage::ReadLast(dated), Some(present)) => (dated, present),
+            (Stage::ReadingFirst | Stage::ReadingLast | Stage::Done { .. }, _) => unreachable!("these have returned"),
+        };
+        // I-11 rests on this check alone, whichever node has read and whatever it has waited for.
+        match dated.admitted(present) {
+            Some((found, horizon)) => self.finish(Verdict::Admitted(found, horizon)),
+            None => self.finish(Verdict::FallBack),
         }
     }
 
-    /// Takes the answer of a witness: `None` if it has no testimony, or has not answered in time.
+    /// Whether a read has had to wait for the records of a witness.
+    pub fn has_waited(&self) -> bool {
+        self.has_waited
+    }
+
+    /// Takes the answer of a witness to a request that left at `asked_at`: `None` if it has no
+    /// testimony, or has not answered in time.
     ///
     /// # Panics
     ///
     /// The node was not asked, or has answered already.
-    pub fn on_testimony(&mut self, witnesses: &mut Witnesses, node: NodeId, testimony: Option<Testimony>) {
+    pub fn on_testimony(
+        &mut self,
+        witnesses: &mut Witnesses,
+        node: NodeId,
+        asked_at: Monotonic,
+        testimony: Option<Testimony>,
+    ) {
         let asked = &self.awaited[..self.awaited.len() - self.unasked];
         let position = asked.iter().position(|asked| *asked == node);
         self.awaited
             .remove(position.expect("only a witness that was asked answers, and only once"));
-        // Another node may have taken over the address, and must not count twice.
-        let testimony = testimony.filter(|testimony| testimony.node == node);
+        // Reads share requests, and an earlier one may miss what was answered before this read
+        // began.
+        let is_fresh = asked_at >= self.began || self.planted == Some(ReadBug::EarlierTestimony);
+        // Another node may have taken over the address.
+        let testimony = testimony.filter(|testimony| testimony.node == node && is_fresh);
         let first = self.testimonies.first();
         let agreeing = testimony.filter(|testimony| first.is_none_or(|first| first.view == testimony.view));
         witnesses.on_answer(node, agreeing.map(|testimony| testimony.quorum));
         match testimony {
-            Some(testimony) => self.testimonies.push(testimony),
+            Some(testimony) if agreeing.is_some() => self.add(testimony),
             // No more witnesses are asked than a majority needs.
-            None => self.fail(Verdict::FallBack),
+            _ => self.fail(Verdict::FallBack),
         }
     }
 
-    /// Takes the result of the read.
-    pub fn on_result(&mut self, dated: Dated<T>) {
-        assert!(
-            !matches!(self.stage, Stage::Unread | Stage::Read(_)),
-            "no read is under way"
-        );
-        if matches!(self.stage, Stage::Reading) {
-            self.stage = Stage::Read(dated);
+    /// Takes the result of a read, and what its node has testified before it read.
+    ///
+    /// # Panics
+    ///
+    /// No read is under way.
+    pub fn on_result(&mut self, witnesses: &mut Witnesses, dated: Dated<T>, testimony: Option<Testimony>) {
+        self.stage = match self.stage {
+            Stage::ReadingFirst => {
+                witnesses.on_reader(testimony);
+                testimony.into_iter().for_each(|testimony| self.add(testimony));
+                Stage::ReadFirst(dated, testimony.is_some())
+            }
+            Stage::ReadingLast => Stage::ReadLast(dated),
+            Stage::Failed(_) | Stage::Done { .. } => return,
+            Stage::Unread | Stage::ReadFirst(..) | Stage::ReadLast(_) => panic!("no read is under way"),
+        };
+    }
+
+    /// After a failover the read may be answered by a witness, which must not count twice.
+    fn add(&mut self, testimony: Testimony) {
+        let is_new = self.testimonies.iter().all(|other| other.node != testimony.node);
+        if is_new || self.planted == Some(ReadBug::WitnessCountsTwice) {
+            self.testimonies.push(testimony);
         }
     }
 
@@ -232,7 +302,9 @@ impl<T> QuorumRead<T> {
 
     /// Tells the handle's witnesses how the attempt went. Without a verdict it has failed.
     pub fn end(self, witnesses: &mut Witnesses) {
-        witnesses.end_attempt(matches!(self.stage, Stage::Done { is_admitted: true }));
+        let is_admitted = matches!(self.stage, Stage::Done { is_admitted: true });
+        // A distant witness names records that are newer than a promise would have been.
+        witnesses.end_attempt(is_admitted && !(self.has_waited && witnesses.is_far()));
     }
 
     fn ask_next(&mut self) -> Step<T> {

@@ -1,6 +1,6 @@
 use std::iter::empty;
 
-use super::witnesses::{ATTEMPTS_MAX, AVOIDED_FOR, BACKOFF_MAX};
+use super::witnesses::{AVOIDED_FOR, BACKOFF_MAX};
 use super::*;
 
 type Attempt = QuorumRead<&'static str>;
@@ -70,7 +70,7 @@ fn beside_a_replica(witnesses: &mut Witnesses) -> Attempt {
     let local = [Some(testimony(9, 10))].into_iter();
     let mut attempt = QuorumRead::begin(witnesses, local, candidates, START).unwrap();
     assert_eq!(asked(&mut attempt), [1]);
-    attempt.on_testimony(witnesses, node(1), Some(testimony(1, 20)));
+    attempt.on_testimony(witnesses, node(1), START, Some(testimony(1, 20)));
     attempt
 }
 
@@ -85,10 +85,10 @@ fn a_snapshot_is_admitted_only_if_it_covers_every_testimony_and_outlives_the_hor
     ] {
         let witnesses = &mut Witnesses::default();
         let mut attempt = remote(witnesses, &[1, 2]);
-        attempt.on_testimony(witnesses, node(2), Some(testimony(2, 10)));
-        attempt.on_result(dated);
+        attempt.on_testimony(witnesses, node(2), START, Some(testimony(2, 10)));
+        attempt.on_result(witnesses, dated, None);
         assert_eq!(step(&mut attempt), Step::Wait, "one witness is no majority");
-        attempt.on_testimony(witnesses, node(1), Some(testimony(1, 20)));
+        attempt.on_testimony(witnesses, node(1), START, Some(testimony(1, 20)));
         assert_eq!(step(&mut attempt), expected);
     }
 }
@@ -98,10 +98,10 @@ fn a_result_that_comes_after_the_testimonies_is_awaited() {
     let witnesses = &mut Witnesses::default();
     let mut attempt = remote(witnesses, &[1, 2]);
     for number in [1, 2] {
-        attempt.on_testimony(witnesses, node(number), Some(testimony(number, 10)));
+        attempt.on_testimony(witnesses, node(number), START, Some(testimony(number, 10)));
         assert_eq!(step(&mut attempt), Step::Wait);
     }
-    attempt.on_result(row_at(10));
+    attempt.on_result(witnesses, row_at(10), None);
     assert_eq!(step(&mut attempt), ADMITTED);
 }
 
@@ -114,8 +114,8 @@ fn a_witness_that_is_silent_or_another_node_or_in_another_view_fails_the_attempt
     for answer in [None, Some(testimony(1, 10)), Some(other_view)] {
         let witnesses = &mut Witnesses::default();
         let mut attempt = remote(witnesses, &[1, 2]);
-        attempt.on_testimony(witnesses, node(1), Some(testimony(1, 10)));
-        attempt.on_testimony(witnesses, node(2), answer);
+        attempt.on_testimony(witnesses, node(1), START, Some(testimony(1, 10)));
+        attempt.on_testimony(witnesses, node(2), START, answer);
         assert_eq!(step(&mut attempt), FALL_BACK, "without waiting for the read");
         attempt.end(witnesses);
         remote(witnesses, &[1, 3]);
@@ -137,13 +137,13 @@ fn a_witness_that_missed_one_testimony_gives_way_to_an_equally_near_one_for_a_wh
 fn a_larger_majority_than_assumed_fails_one_attempt_and_the_next_asks_enough_nodes() {
     let witnesses = &mut Witnesses::default();
     let mut attempt = remote(witnesses, &[1, 2]);
-    attempt.on_result(row_at(10));
+    attempt.on_result(witnesses, row_at(10), None);
     for number in [1, 2] {
         let of_five = Testimony {
             quorum: 3,
             ..testimony(number, 10)
         };
-        attempt.on_testimony(witnesses, node(number), Some(of_five));
+        attempt.on_testimony(witnesses, node(number), START, Some(of_five));
     }
     assert_eq!(step(&mut attempt), FALL_BACK);
     attempt.end(witnesses);
@@ -151,15 +151,18 @@ fn a_larger_majority_than_assumed_fails_one_attempt_and_the_next_asks_enough_nod
 }
 
 #[test]
-fn a_local_replica_is_read_after_the_testimonies_and_only_if_it_has_their_records() {
+fn a_local_replica_is_read_after_the_testimonies_and_waits_for_their_records() {
     let witnesses = &mut Witnesses::default();
     let mut attempt = beside_a_replica(witnesses);
     let after = ReadMode::After(Timestamp::last_at(Hlc::from_bits(20)));
     assert_eq!(attempt.step(|bound| bound.bits() <= 20), Step::Read(after));
     assert_eq!(step(&mut attempt), Step::Wait);
-    attempt.on_result(row_at(20));
+    attempt.on_result(witnesses, row_at(20), None);
     assert_eq!(step(&mut attempt), ADMITTED);
-    assert_eq!(beside_a_replica(witnesses).step(|bound| bound.bits() <= 19), FALL_BACK);
+    assert!(!attempt.has_waited());
+    let mut attempt = beside_a_replica(witnesses);
+    assert_eq!(attempt.step(|bound| bound.bits() <= 19), Step::Read(after));
+    assert!(attempt.has_waited());
 }
 
 #[test]
@@ -186,12 +189,61 @@ fn a_failed_read_falls_back_unless_remote_replicas_have_used_up_the_deadline() {
 }
 
 #[test]
-fn only_a_few_attempts_run_at_once() {
+fn after_a_failure_only_one_attempt_runs_at_a_time() {
     let witnesses = &mut Witnesses::default();
-    let mut running = Vec::from_iter((0..ATTEMPTS_MAX).map(|_| remote(witnesses, &[1, 2])));
-    assert!(Attempt::begin(witnesses, empty(), candidates, START).is_none());
-    running.pop().unwrap().end(witnesses);
-    remote(witnesses, &[1, 2]);
+    let running = Vec::from_iter((0..100).map(|_| remote(witnesses, &[1, 2])));
+    running.into_iter().for_each(|attempt| attempt.end(witnesses));
+    let mut begin = || Attempt::begin(witnesses, empty(), candidates, START);
+    let only = std::iter::repeat_with(&mut begin).flatten().next();
+    assert!(only.is_some() && (0..1_000).all(|_| begin().is_none()));
+}
+
+/// Lets node 1 read at 10, and `witness` testify to `records`. Returns the attempt and its next
+/// step.
+fn testified(witnesses: &mut Witnesses, mut attempt: Attempt, witness: u32, records: u64) -> (Attempt, Next) {
+    attempt.on_result(witnesses, row_at(10), Some(testimony(1, 10)));
+    attempt.on_testimony(witnesses, node(witness), START, Some(testimony(witness, records)));
+    let next = step(&mut attempt);
+    (attempt, next)
+}
+
+#[test]
+fn the_node_that_reads_is_not_asked_separately_and_reads_again_for_a_witness_that_knows_more() {
+    let witnesses = &mut Witnesses::default();
+    witnesses.on_reader(Some(testimony(1, 0)));
+    let attempt = remote(witnesses, &[2]);
+    assert_eq!(testified(witnesses, attempt, 2, 10).1, ADMITTED);
+
+    let after = ReadMode::After(Timestamp::last_at(Hlc::from_bits(20)));
+    let expired = Dated {
+        until: HORIZON,
+        ..row_at(20)
+    };
+    for (second, verdict) in [(row_at(20), ADMITTED), (row_at(19), FALL_BACK), (expired, FALL_BACK)] {
+        let attempt = remote(witnesses, &[2]);
+        let (mut attempt, next) = testified(witnesses, attempt, 2, 20);
+        assert_eq!((next, step(&mut attempt)), (Step::Read(after), Step::Wait));
+        attempt.on_result(witnesses, second, Some(testimony(1, 30)));
+        assert_eq!(step(&mut attempt), verdict);
+    }
+}
+
+#[test]
+fn a_second_read_counts_as_a_failure_only_where_the_witness_is_far() {
+    for (witness, backs_off) in [(2, false), (3, true)] {
+        let witnesses = &mut Witnesses::default();
+        let others = || Vec::from_iter(candidates().into_iter().filter(|one| one.node == node(witness)));
+        witnesses.on_reader(Some(testimony(1, 0)));
+        let mut attempt = QuorumRead::begin(witnesses, empty(), others, START).unwrap();
+        assert_eq!(step(&mut attempt), Step::Read(ReadMode::Snapshot));
+        assert_eq!(asked(&mut attempt), [witness]);
+        let (mut attempt, _) = testified(witnesses, attempt, witness, 20);
+        attempt.on_result(witnesses, row_at(20), None);
+        assert_eq!(step(&mut attempt), ADMITTED);
+        attempt.end(witnesses);
+        let begun = [(); 2].map(|()| Attempt::begin(witnesses, empty(), others, START).is_some());
+        assert_eq!(begun, [true, !backs_off]);
+    }
 }
 
 #[test]

@@ -10,10 +10,11 @@ use super::dialect::Dialect;
 use super::erased::{AnyRow, AnyValue, Target, filled};
 use super::fault::Fault;
 use super::named::{Unknown, flat_hash};
+use super::new_row::NewRow;
 use super::parsed::{Draft, Parsed};
 use super::read::ValueReader;
 use super::row::{complete, encode_row, first_details, read_row};
-use super::sample::outline_of;
+use super::sample::{explore, outline_of};
 use super::shortcuts::takes_shortcuts;
 use super::tree::Tree;
 use super::write::ValueWriter;
@@ -25,6 +26,34 @@ use crate::key::Value;
 pub(crate) fn by_name(value: &dyn AnyRow) -> Option<Value> {
     let named = encode_row(value, &[], 1).ok()?;
     Annexed::of(named.as_bytes()).is_some().then_some(named)
+}
+
+/// Whether [`by_name`] reads back every value of `T` at its first attempt. It does if it reads
+/// samples with all fields and variants, and the type neither checks values nor asks what comes
+/// next.
+pub(crate) fn always_reads_back<T: Serialize + DeserializeOwned>() -> bool {
+    let mut reads_back = true;
+    let outline = explore(&mut |sampler| {
+        reads_back &= reads_back_at_once(&T::deserialize(sampler)?);
+        Ok(())
+    });
+    reads_back && !outline.is_opaque
+}
+
+fn reads_back_at_once(value: &dyn AnyRow) -> bool {
+    draft_of(value).is_some_and(|draft| complete(draft, value, &|_| {}, first_details(1)).is_ok())
+}
+
+/// Like [`by_name`], for a value that is never stored and whose type [`always_reads_back`]. Reading
+/// it back would only find the widths of its numbers, which matter for stored rows alone.
+pub(crate) fn by_name_unchecked(value: &dyn AnyValue) -> Option<Value> {
+    let mut draft = draft_of(value)?;
+    let writer = &mut *draft.writer;
+    if writer.is_bare || writer.needs_description || writer.description.unsorted.is_some() {
+        return None;
+    }
+    first_details(1)?.append_to(&mut writer.details);
+    NewRow::of(draft, &|_| {}, false).ok().map(NewRow::into_value)
 }
 
 /// An output in its plain encoding, which may still get the names of its fields and variants.

@@ -197,3 +197,43 @@ proptest! {
         prop_assert_eq!(hash_by_name(&order), Some(hash(&draft.reader(None).tree().unwrap())));
     }
 }
+
+#[test]
+fn an_output_skips_its_read_back_only_if_its_type_cannot_fail_it() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    enum Plain {
+        Counted { count: u16, names: Vec<String> },
+        Empty,
+    }
+    #[derive(Debug, PartialEq, Deserialize)]
+    enum Widened {
+        Empty,
+        Counted { names: Vec<String>, count: u64 },
+    }
+    #[derive(Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Untagged {
+        Address(std::net::IpAddr),
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Renamed {
+        #[serde(rename(serialize = "other"))]
+        field: u8,
+    }
+    use super::call::{always_reads_back, by_name_unchecked, decode_output};
+    assert!(always_reads_back::<Vec<Plain>>());
+    assert!(!always_reads_back::<Option<Untagged>>() && !always_reads_back::<Vec<Renamed>>());
+
+    let (count, names) = (7, vec!["a".to_owned()]);
+    let plain = vec![
+        Plain::Empty,
+        Plain::Counted {
+            count,
+            names: names.clone(),
+        },
+    ];
+    let output = by_name_unchecked(&plain).unwrap();
+    assert_eq!(decode_output::<Vec<Plain>>(&output).unwrap(), plain);
+    let widened = [Widened::Empty, Widened::Counted { count: 7, names }];
+    assert_eq!(decode_output::<Vec<Widened>>(&output).unwrap(), widened);
+}

@@ -195,10 +195,8 @@ impl LocalReader {
         result.filter(|_| is_whole)
     }
 
-    pub(crate) fn answer(&self, at: Hlc, query: &Query, share: Option<&Arc<ClientShare>>) -> Option<Answer> {
-        self.state
-            .upgrade()?
-            .answer(self.snapshot(ReadMode::At(at))?, query, share)
+    pub(crate) fn answer(&self, mode: ReadMode, query: &Query, share: Option<&Arc<ClientShare>>) -> Option<Answer> {
+        self.state.upgrade()?.answer(self.snapshot(mode)?, query, share)
     }
 
     /// Keeps the snapshot at `at` until the leases are dropped: one for each group. Returns `None`

@@ -58,11 +58,20 @@ pub(in crate::thunk) trait Code: Send + Sync {
 }
 
 /// Stands for the code of `T`, and holds no value of it.
-pub(super) struct CodeOf<T>(Option<Box<dyn Arguments>>, PhantomData<fn() -> T>);
+pub(super) struct CodeOf<T> {
+    arguments: Option<Box<dyn Arguments>>,
+    /// Whether this is a query whose output [always reads back](codec::call::always_reads_back).
+    pub(super) has_safe_output: bool,
+    code: PhantomData<fn() -> T>,
+}
 
 impl<T> CodeOf<T> {
     pub(super) fn new(arguments: Option<Box<dyn Arguments>>) -> Self {
-        Self(arguments, PhantomData)
+        Self {
+            arguments,
+            has_safe_output: false,
+            code: PhantomData,
+        }
     }
 }
 
@@ -92,7 +101,7 @@ impl<T: Thunk> Code for CodeOf<T> {
     }
 
     fn arguments(&self) -> Option<&dyn Arguments> {
-        self.0.as_deref()
+        self.arguments.as_deref()
     }
 
     fn encoded_again(&self, arguments: &Value) -> Option<Value> {
@@ -105,7 +114,12 @@ impl<T: Thunk> Code for CodeOf<T> {
 
     fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<Value, Abort> {
         let thunk = codec::decode_strictly::<T>(arguments).map_err(malformed_arguments)?;
-        encode_output(&thunk.evaluate(evaluation)?, evaluation, self.0.is_some())
+        encode_output(
+            &thunk.evaluate(evaluation)?,
+            evaluation,
+            self.arguments.is_some(),
+            self.has_safe_output,
+        )
     }
 
     fn arguments_from(&self, from: &mut dyn erased_serde::Deserializer<'_>) -> Result<Value, String> {
@@ -125,9 +139,15 @@ fn malformed_arguments(error: DecodeError) -> Abort {
     Abort::Malformed(format!("arguments: {error}"))
 }
 
-fn encode_output(typed: &dyn AnyRow, evaluation: &mut Evaluation<'_>, is_of_program: bool) -> Result<Value, Abort> {
+fn encode_output(
+    typed: &dyn AnyRow,
+    evaluation: &mut Evaluation<'_>,
+    is_of_program: bool,
+    is_safe: bool,
+) -> Result<Value, Abort> {
+    let unchecked = || is_safe.then(|| codec::call::by_name_unchecked(typed))?;
     if evaluation.is_query()
-        && let Some(named) = codec::call::by_name(typed)
+        && let Some(named) = unchecked().or_else(|| codec::call::by_name(typed))
     {
         return Ok(named);
     }

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use super::{Code, CodeOf, Function, RESERVED_PREFIX, Registry, RegistryError, arguments, check_name};
+use crate::codec::call::always_reads_back;
 use crate::limits::QUERY_COST_MAX;
 use crate::thunk::Evaluation;
 use crate::thunk::meter::Meter;
 use crate::thunk::query::{AsThunk, Queried, QueryFn, query_id};
+use crate::thunk::unwind::catch;
 use crate::thunk::view::View;
 use crate::time::Hlc;
 use crate::transaction::{ThunkId, Transaction};
@@ -18,7 +20,8 @@ impl Registry {
     ///
     /// The name is taken or not allowed. Then nothing has changed.
     pub fn query<Q: QueryFn>(&mut self) -> Result<&mut Self, RegistryError> {
-        let code = CodeOf::<AsThunk<Q>>::new(Some(arguments::of::<AsThunk<Q>>()));
+        let mut code = CodeOf::<AsThunk<Q>>::new(Some(arguments::of::<AsThunk<Q>>()));
+        code.has_safe_output = catch(always_reads_back::<Q::Output>) == Ok(true);
         self.add_query(Q::NAME, Arc::new(code))
     }
 

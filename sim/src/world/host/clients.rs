@@ -11,7 +11,7 @@ use plimsoll::protocol::{ChangeError, Query, Refusal, Reply};
 use plimsoll::thunk::Thunk;
 use plimsoll::time::Timestamp;
 use plimsoll::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
-use plimsoll_core::internal::client::{PageRequest, Paged, PartialRead};
+use plimsoll_core::internal::client::{PageRequest, Paged, PartialRead, testified_mode};
 use plimsoll_core::internal::engine::{Call, Done, Input, Question, Relayed, RunReader};
 use plimsoll_core::internal::groups::first_partition;
 use plimsoll_workload::trial::Thread;
@@ -150,10 +150,11 @@ impl Host {
 
     /// A client's request has arrived.
     pub(in crate::world) fn on_request(&mut self, time_us: u64, request: ClientRequest, outside: &mut Outside) {
+        let ClientRequest { client, call, mut body } = request;
+        let is_testified = self.testify(call, &mut body, outside);
         let Some(running) = &mut self.running else {
             return;
         };
-        let ClientRequest { client, call, body } = request;
         if self.config.genesis != outside.genesis() {
             // The client's own side says this, because it knows the cluster with which it began.
             let (node, reason) = (self.id, "it belongs to another cluster".to_owned());
@@ -165,7 +166,12 @@ impl Host {
             RequestBody::Status { id } => Some(*id),
             _ => None,
         };
-        let mut caller = Caller::Client { client, call, about };
+        let mut caller = Caller::Client {
+            client,
+            call,
+            about,
+            is_testified,
+        };
         let mut asked = match running.call_of(body) {
             Ok(asked) => asked,
             Err(why) => {
@@ -215,6 +221,22 @@ impl Host {
                 outside,
             ),
         }
+    }
+
+    /// If a request is an attempt at a quorum read, testifies, and makes the read cover that.
+    fn testify(&self, call: u64, body: &mut RequestBody, outside: &mut Outside) -> bool {
+        let request = outside
+            .library
+            .as_ref()
+            .map_or(Some(call), |library| library.request_of(call));
+        let request = request.filter(|request| outside.testified.contains_key(request));
+        let (Some(request), RequestBody::Read { mode, .. }) = (request, body) else {
+            return false;
+        };
+        let testimony = self.testimony(outside);
+        *mode = testified_mode(*mode, testimony);
+        outside.testified.insert(request, testimony);
+        true
     }
 
     /// Makes a call that does not cross the network.
@@ -288,7 +310,9 @@ impl Host {
             return self.wake_at(at_us, outside);
         };
         match caller {
-            Caller::Client { client, call, about } => {
+            Caller::Client {
+                client, call, about, ..
+            } => {
                 // A cancelled transaction may have no record anywhere.
                 if let (Some(id), Answer::Status(status)) = (about, &answer)
                     && let Known::Settled { outcome, .. } = &status.known

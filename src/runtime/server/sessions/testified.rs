@@ -1,0 +1,89 @@
+//! Serves attempts at quorum reads: the node testifies, reads a snapshot that covers its testimony,
+//! and returns both. See `docs/internals/protocol.md#quorum-reads`.
+
+use std::sync::Arc;
+
+use plimsoll_core::internal::client::testified_mode;
+use plimsoll_core::internal::reads::{Testimony, answer_testified, omit_entries};
+
+use super::{Arrival, Session, encoded};
+use crate::driver::Answer;
+use crate::key::Value;
+use crate::net::{Duty, Later};
+use crate::runtime::mail::calls::Testifying;
+use crate::runtime::remote::allowed::check;
+use crate::runtime::remote::wire::{Answered, Request, Response, decode};
+
+/// How the result of such a read differs from that of any other.
+#[derive(Clone, Copy)]
+pub(super) struct Testified {
+    testimony: Option<Testimony>,
+    omits_entries: bool,
+}
+
+impl Testified {
+    pub(super) fn complete(self, Answered { mut response, held }: Answered) -> Answered {
+        if let Response::Rows(Ok(page)) = &mut response
+            && self.omits_entries
+            && page.end.is_none()
+        {
+            omit_entries(&mut page.found.ranges);
+        }
+        if let Some(testimony) = self.testimony {
+            response = response.with_testimony(testimony);
+        }
+        Answered { response, held }
+    }
+}
+
+impl Session {
+    pub(super) fn take_testified(
+        &self,
+        arrival: &Arrival,
+        read: &Value,
+        omits_entries: bool,
+        duty: Duty,
+    ) -> Option<Later> {
+        let testimony = self.served.replica.testimony();
+        let request = decode(read.as_bytes()).and_then(|mut request: Request| {
+            let mode = request
+                .mode_mut()
+                .ok_or("only a read or a dry run comes with a testimony")?;
+            *mode = testified_mode(*mode, testimony);
+            Ok(request)
+        });
+        let request = match request {
+            Ok(request) => request,
+            Err(error) => {
+                self.respond(duty, Response::Malformed(error));
+                return None;
+            }
+        };
+        let testified = Testified {
+            testimony,
+            omits_entries,
+        };
+        let speaks = self.speaks;
+        let respond = move |answer: Answer| encoded(testified.complete(answer.into()), speaks);
+        // A node that testifies also serves, so the engine would have nothing to add.
+        if let Some(answer) = testimony.and_then(|_| self.read_at_once(&request)) {
+            duty.answer(respond(answer));
+            return None;
+        }
+        let session = Self {
+            respond: Arc::new(respond),
+            testified: Some(testified),
+            ..self.for_one(self.calls.testifying(Testifying::default()))
+        };
+        Arc::new(session).take_request(arrival, request, duty)
+    }
+
+    /// The answer to a read that the caller may make, if it is short, evaluated and in memory.
+    fn read_at_once(&self, request: &Request) -> Option<Answer> {
+        let (Request::Read { mode, query }, Ok(())) = (request, check(&self.caller, request)) else {
+            return None;
+        };
+        self.served.started.get()?;
+        answer_testified(self.calls.reader().get()?, *mode, query, &self.client.share)
+    }
+}

@@ -1,106 +1,31 @@
 //! The workload on SQLite, with prepared statements. It reads and writes what the thunks do.
-#![allow(unsafe_code)]
 
-use std::ffi::{CStr, CString, c_char, c_int, c_void};
-use std::ptr::null_mut;
+#[path = "../sqlite/binding.rs"]
+mod binding;
+
+use binding::{Connection, Statement};
 
 use crate::Fallible;
 use crate::application::User;
 use crate::meter::mark;
 use crate::workload::*;
 
-type Handle = *mut c_void;
-#[link(name = "sqlite3")]
-unsafe extern "C" {
-    fn sqlite3_open_v2(path: *const c_char, db: *mut Handle, flags: c_int, vfs: *const c_char) -> c_int;
-    fn sqlite3_prepare_v2(
-        db: Handle,
-        text: *const c_char,
-        bytes: c_int,
-        statement: *mut Handle,
-        rest: *mut *const c_char,
-    ) -> c_int;
-    fn sqlite3_bind_int64(statement: Handle, place: c_int, number: i64) -> c_int;
-    fn sqlite3_bind_text(statement: Handle, place: c_int, text: *const u8, bytes: c_int, free: Handle) -> c_int;
-    fn sqlite3_step(statement: Handle) -> c_int;
-    fn sqlite3_column_int64(statement: Handle, place: c_int) -> i64;
-    fn sqlite3_column_text(statement: Handle, place: c_int) -> *const c_char;
-    fn sqlite3_reset(statement: Handle) -> c_int;
-}
-
-struct Statement(Handle);
-impl Statement {
-    /// Binds the numbers and then the texts, and reads each row of the result.
-    fn run<T>(&self, numbers: &[u64], texts: &[&str], read: impl Fn(&Self) -> T) -> Vec<T> {
-        const ROW: c_int = 100;
-        let (mut places, mut rows) = (1.., Vec::new());
-        unsafe {
-            for (number, place) in numbers.iter().zip(&mut places) {
-                sqlite3_bind_int64(self.0, place, *number as i64);
-            }
-            for (text, place) in texts.iter().zip(places) {
-                sqlite3_bind_text(self.0, place, text.as_ptr(), text.len() as c_int, null_mut());
-            }
-            while sqlite3_step(self.0) == ROW {
-                rows.push(read(self));
-            }
-            assert_eq!(sqlite3_reset(self.0), 0);
-        }
-        rows
-    }
-    fn write(&self, numbers: &[u64], texts: &[&str]) {
-        self.run(numbers, texts, |_| ());
-    }
-    fn number(&self, place: c_int) -> u64 {
-        unsafe { sqlite3_column_int64(self.0, place) as u64 }
-    }
-    fn text(&self, place: c_int) -> String {
-        unsafe { CStr::from_ptr(sqlite3_column_text(self.0, place)) }
-            .to_str()
-            .expect("it is UTF-8")
-            .to_owned()
-    }
-    fn user(&self) -> (u64, User) {
-        let id = self.number(0);
-        (
-            id,
-            User {
-                id,
-                email: self.text(1),
-                city: self.text(2),
-                name: self.text(3),
-                balance: self.number(4) as i64,
-                joined: self.number(5),
-            },
-        )
-    }
+fn user_of(row: &Statement) -> (u64, User) {
+    let user = User {
+        id: row.number(0),
+        email: row.text(1),
+        city: row.text(2),
+        name: row.text(3),
+        balance: row.number(4) as i64,
+        joined: row.number(5),
+    };
+    (user.id, user)
 }
 
 pub(crate) fn sqlite() -> Fallible {
-    const CREATE_FOR_ONE_THREAD: c_int = 0x8006;
-    let mut db = null_mut();
-    assert_eq!(
-        unsafe {
-            sqlite3_open_v2(
-                c"users.sqlite".as_ptr(),
-                &mut db,
-                CREATE_FOR_ONE_THREAD,
-                std::ptr::null(),
-            )
-        },
-        0
-    );
-    let prepare = |text: &str| {
-        let (text, mut statement) = (CString::new(text).expect("it has no zero"), Statement(null_mut()));
-        assert_eq!(
-            unsafe { sqlite3_prepare_v2(db, text.as_ptr(), -1, &mut statement.0, null_mut()) },
-            0,
-            "{text:?}"
-        );
-        statement
-    };
-    let execute = |all: &str| all.split(';').for_each(|text| prepare(text).write(&[], &[]));
-    execute(&format!("pragma journal_mode = wal; pragma synchronous = full; pragma cache_size = -262144;
+    let db = Connection::open("users.sqlite", 256 << 10);
+    let (prepare, execute) = (|text: &str| db.prepare(text), |all: &str| db.execute(all));
+    execute(&format!("
         create table users (id integer primary key, email text not null unique, city text not null, name text not null, balance bigint not null, joined bigint not null);
         create index by_city on users (city); create table accounts (id integer primary key, held bigint not null);
         with recursive ids (id) as (select 0 union all select id + 1 from ids limit {}) insert into accounts select id, 1000 from ids", rows()));
@@ -139,16 +64,16 @@ pub(crate) fn sqlite() -> Fallible {
                 begin.write(&[], &[]);
             }
             match call {
-                Call::Get => check(call, id, get.run(&[id], &[], Statement::user))?,
-                Call::Unique => check(call, id, unique.run(&[], &[&email(id)], Statement::user))?,
-                Call::Range => check(call, id, range.run(&[], &[&city(id)], Statement::user))?,
-                Call::Scan => check(call, id, scan.run(&[id], &[], Statement::user))?,
+                Call::Get => check(call, id, get.run(&[id], &[], user_of))?,
+                Call::Unique => check(call, id, unique.run(&[], &[&email(id)], user_of))?,
+                Call::Range => check(call, id, range.run(&[], &[&city(id)], user_of))?,
+                Call::Scan => check(call, id, scan.run(&[id], &[], user_of))?,
                 Call::Load => (id..id + BATCH).map(user).for_each(add),
                 Call::Transfer => {
                     change(id, -1);
                     change(payee(id), 1)
                 }
-                Call::Update => update.write(&[id, get.run(&[id], &[], Statement::user)[0].1.balance as u64 + 1], &[]),
+                Call::Update => update.write(&[id, get.run(&[id], &[], user_of)[0].1.balance as u64 + 1], &[]),
                 Call::Insert => add(user(id)),
                 Call::Order => unreachable!("SQLite has no orders"),
             }

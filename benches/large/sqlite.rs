@@ -1,80 +1,34 @@
 //! The workload on SQLite, with a thread and a connection for each reader, and always one writer.
 
-use std::ffi::{CString, c_char, c_int, c_void};
-use std::ptr::null_mut;
+#[path = "../sqlite/binding.rs"]
+mod binding;
+
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use binding::{Connection, Statement};
+
 use crate::workload::{BATCH, Call, ROWS, Step, document, draw, owner};
 
-type Handle = *mut c_void;
-#[link(name = "sqlite3")]
-unsafe extern "C" {
-    fn sqlite3_open(path: *const c_char, db: *mut Handle) -> c_int;
-    fn sqlite3_close(db: Handle) -> c_int;
-    fn sqlite3_prepare_v2(db: Handle, text: *const c_char, bytes: c_int, statement: *mut Handle, rest: Handle)
-    -> c_int;
-    fn sqlite3_bind_int64(statement: Handle, place: c_int, number: u64) -> c_int;
-    fn sqlite3_bind_text(statement: Handle, place: c_int, text: *const u8, bytes: c_int, free: Handle) -> c_int;
-    fn sqlite3_step(statement: Handle) -> c_int;
-    fn sqlite3_column_text(statement: Handle, place: c_int) -> *const c_char;
-    fn sqlite3_reset(statement: Handle) -> c_int;
-    fn sqlite3_finalize(statement: Handle) -> c_int;
-}
-pub(crate) struct Sqlite(Handle, std::collections::BTreeMap<&'static str, Handle>);
+/// A connection, and the statements that it has prepared.
+pub(crate) struct Sqlite(Connection, BTreeMap<&'static str, Statement>);
+
 impl Sqlite {
     pub(crate) fn open(folder: &str) -> Self {
-        let mut db = Self(null_mut(), Default::default());
-        assert_eq!(
-            unsafe { sqlite3_open(CString::new(format!("{folder}/db")).unwrap().as_ptr(), &mut db.0) },
-            0
+        let db = Connection::open(&format!("{folder}/db"), 1_000);
+        db.execute(
+            "create table if not exists documents (id integer primary key, owner, edits, text);
+            create index if not exists by_owner on documents (owner)",
         );
-        for text in [
-            "pragma busy_timeout = 10000",
-            "pragma journal_mode = wal",
-            "pragma synchronous = full",
-            "pragma cache_size = -1000",
-            "create table if not exists documents (id integer primary key, owner, edits, text)",
-            "create index if not exists by_owner on documents (owner)",
-        ] {
-            db.run(text, &[], "");
-        }
-        db
+        Self(db, BTreeMap::new())
     }
-    /// Returns the number of rows.
+
+    /// Binds the numbers, and then the text unless it is empty. Returns the number of rows.
     fn run(&mut self, sql: &'static str, numbers: &[u64], text: &str) -> usize {
-        unsafe {
-            let (statement, mut rows) = (self.1.entry(sql).or_insert(null_mut()), 0);
-            if statement.is_null() {
-                assert_eq!(
-                    sqlite3_prepare_v2(self.0, sql.as_ptr().cast(), sql.len() as c_int, statement, null_mut()),
-                    0,
-                    "{sql}"
-                )
-            }
-            for (number, place) in numbers.iter().zip(1..) {
-                sqlite3_bind_int64(*statement, place, *number);
-            }
-            if !text.is_empty() {
-                sqlite3_bind_text(*statement, 3, text.as_ptr(), text.len() as c_int, null_mut());
-            }
-            while sqlite3_step(*statement) == 100 {
-                sqlite3_column_text(*statement, 3);
-                rows += 1
-            }
-            assert_eq!(sqlite3_reset(*statement), 0, "{sql}");
-            rows
-        }
-    }
-}
-impl Drop for Sqlite {
-    fn drop(&mut self) {
-        unsafe {
-            for statement in self.1.values() {
-                sqlite3_finalize(*statement);
-            }
-            sqlite3_close(self.0);
-        }
+        let statement = self.1.entry(sql).or_insert_with(|| self.0.prepare(sql));
+        let text = Some(text).filter(|text| !text.is_empty());
+        statement.run(numbers, text.as_slice(), |row| row.fetch_text(3)).len()
     }
 }
 

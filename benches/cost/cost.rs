@@ -22,6 +22,7 @@ macro_rules! ensure {
 }
 
 mod application;
+mod latency;
 mod meter;
 mod orders;
 mod ours;
@@ -40,6 +41,7 @@ async fn main() -> Fallible {
     match &Vec::from_iter(arguments.iter().map(String::as_str))[..] {
         ["node", number, nodes] => serve(number.parse()?, nodes.parse()?).await,
         ["tenants", groups] => tenants::run(groups.parse()?).await,
+        ["latency"] => latency::run().await,
         ["cluster", ..] => Ours::cluster(3, 1)?.run().await,
         ["embedded", ..] => Ours(Vec::new()).run().await,
         ["sqlite", ..] => sqlite(),

@@ -3,6 +3,7 @@
 
     figures.py print [FIGURE ...]    prints the table of the callgrind profiles in the current directory
     figures.py groups                compares the profiles in the directories 1 and 4
+    figures.py latency               prints the counts of a few clients, and fails if one exceeds its limit
     figures.py compare OLD NEW       fails if the instructions of a figure have risen by 3 % or more
 """
 
@@ -17,6 +18,17 @@ MERGERS = r"[\w:]*::merge_if_there_is_room"
 PROCESSES = {"embedded": ["embedded"], "cluster": ["client", "node1", "node2", "node3"]}
 # Runs repeat within 1 %.
 RISE_PERCENT = 3
+LATENCY_LIMITS = {
+    ("get_1", "wake-ups"): 4.4,
+    ("get_64", "instructions"): 41_000,
+    ("beside_1", "sends"): 6.5,
+    ("mix_16", "virtual_us"): 1_150,
+    ("update_1", "virtual_us"): 200,
+    ("update_1", "wake-ups"): 14.5,
+    ("update_4", "virtual_us"): 250,
+    ("update_64", "syncs"): 0.07,
+    ("update_64", "instructions"): 117_000,
+}
 
 
 def calls_of(profile: str, names: str) -> list[tuple[int, int]]:
@@ -31,7 +43,7 @@ def print_table(wanted: list[str]) -> None:
     sizes: dict[str, int] = {}
     for path in sorted(Path().glob("counts.*.*"), key=lambda path: int(path.suffix[1:])):
         profile = path.read_text()
-        who, name, operations, idle, wakes, calls = re.findall(r"Client Request: (.*)", profile)[0].split()
+        who, name, operations, idle, wakes, calls, *_ = re.findall(r"Client Request: (.*)", profile)[0].split()
         merges = sum(cost for _, cost in calls_of(profile, MERGERS))
         total = int(re.findall(r"^totals: (\d+)", profile, re.MULTILINE)[0])
         found = [total - merges, sum(times for times, _ in calls_of(profile, ALLOCATORS)), int(wakes), int(calls)]
@@ -79,6 +91,25 @@ def print_groups() -> None:
         print(f"{name:18}{max(many):13}{max(few):14}{max(many) / max(few):8.2f}{sum(many):10}{sum(few):10}")
 
 
+def print_latency() -> None:
+    """Counts are for one call, summed over the client and all nodes."""
+    columns = ["instructions", "wake-ups", "sends", "syncs", "virtual_us"]
+    figures: dict[str, dict[str, float]] = {}
+    for path in sorted(Path().glob("counts.*.*"), key=lambda path: int(path.suffix[1:])):
+        profile = path.read_text()
+        who, name, operations, waited, wakes, _, sends, syncs = re.findall(r"Client Request: (.*)", profile)[0].split()
+        total = re.findall(r"^totals: (\d+)", profile, re.MULTILINE)[0]
+        figure = figures.setdefault(name, dict.fromkeys(columns, 0.0))
+        for column, count in zip(columns, [total, wakes, sends, syncs, waited if who == "client" else 0]):
+            figure[column] += int(count) / int(operations)
+    print(f"{'figure':12}" + "".join(f"{column:>14}" for column in columns))
+    for name, figure in figures.items():
+        print(f"{name:12}" + "".join(f"{count:14.{0 if count > 100 else 2}f}" for count in figure.values()))
+    limits = LATENCY_LIMITS.items()
+    if over := [f"{name} {column} > {limit}" for (name, column), limit in limits if figures[name][column] > limit]:
+        sys.exit(f"above their limits: {', '.join(over)}")
+
+
 def read_instructions(table: str) -> dict[str, int]:
     return {words[0]: int(words[1]) for words in map(str.split, Path(table).read_text().splitlines()[1:])}
 
@@ -98,6 +129,8 @@ if __name__ == "__main__":
             print_table(figures)
         case ["groups"]:
             print_groups()
+        case ["latency"]:
+            print_latency()
         case ["compare", before, after]:
             compare(read_instructions(before), read_instructions(after))
         case _:

@@ -42,7 +42,7 @@ pub(crate) async fn serve(own: u32, nodes: u32) -> Fallible {
     while let Some(line) = tokio::task::spawn_blocking(|| std::io::stdin().lines().next()).await? {
         match line?.as_str() {
             "close" => db.take().ok_or("it is not open")?.shutdown().await,
-            release @ ("first" | "next" | "orders" | "tenants") => {
+            release @ ("first" | "usual" | "next" | "orders" | "tenants") => {
                 let mut node = Plimsoll::node(Credentials::read(&credentials(&own.to_string()))?)
                     .folder(own.to_string())
                     .listen(address(own));
@@ -50,16 +50,17 @@ pub(crate) async fn serve(own: u32, nodes: u32) -> Fallible {
                     node = node.peer(peer, address(peer).into());
                 }
                 node = match release {
-                    "first" => node.table(User::TABLE),
+                    "first" | "usual" => node.table(User::TABLE),
                     "tenants" => node.table(PURSES).thunks::<TenantThunks>(),
                     "next" => node.table(next::User::TABLE),
                     _ => node.table(User::TABLE).table(Order::TABLE).thunks::<OrderThunks>(),
                 };
                 // Gossip calms down sooner, which only shortens the run.
-                node = node.profile(Profile {
-                    active_for: Duration::from_millis(40),
-                    ..Profile::lan()
-                });
+                let mut profile = Profile::lan();
+                if release != "usual" {
+                    profile.active_for = Duration::from_millis(40);
+                }
+                node = node.profile(profile);
                 db = Some(node.memory(4 << 30).table(ACCOUNTS).thunks::<Thunks>().open().await?);
             }
             label => mark(&format!("node{own}"), label),
@@ -129,7 +130,7 @@ impl Ours {
     }
 
     /// Returns once the newest index of the release answers.
-    async fn open(&mut self, release: &str) -> Fallible<Plimsoll> {
+    pub(crate) async fn open(&mut self, release: &str) -> Fallible<Plimsoll> {
         self.tell(release)?;
         let db = if self.0.is_empty() {
             let builder = Plimsoll::builder()
@@ -185,7 +186,7 @@ impl Ours {
         Ok(())
     }
 
-    async fn call(db: &Plimsoll, call: Call, id: u64) -> Fallible {
+    pub(crate) async fn call(db: &Plimsoll, call: Call, id: u64) -> Fallible {
         check(
             call,
             id,
@@ -235,7 +236,7 @@ impl Ours {
     }
 
     /// The second write sets off the flush, if time alone has not.
-    async fn rest(db: &Plimsoll) -> Fallible {
+    pub(crate) async fn rest(db: &Plimsoll) -> Fallible {
         for pause in [5_900, 100] {
             db.submit(&transfer(0, 1, 0)).await?;
             sleep(Duration::from_millis(pause)).await;
@@ -325,6 +326,10 @@ impl Ours {
             Self::rest(&db).await?;
             self.measure(&db, ORDER).await?;
         }
+        self.kill()
+    }
+
+    pub(crate) fn kill(mut self) -> Fallible {
         for node in &mut self.0 {
             node.kill().and_then(|()| node.wait())?;
         }

@@ -15,6 +15,8 @@ pub(crate) mod value;
 
 pub use envelope::{HEADER_BYTES, Header, Kind, decode, encode};
 pub use error::{DecodeError, EncodeError};
+#[cfg(test)]
+pub(crate) use value::annex::expiring;
 #[doc(hidden)]
 pub use value::annex::{Annexed, expiry_of, has_expired, without_annex};
 pub(crate) use value::annex::{

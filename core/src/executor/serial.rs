@@ -300,8 +300,23 @@ impl<V: Versions> SerialExecutor<V> {
         portion: Portion,
         direction: Direction,
     ) -> Result<Vec<(Key, Versioned)>, SnapshotError> {
+        self.scan_skipping(at, range, portion, direction, None)
+    }
+
+    /// The same, see [`View::scan_skipping`].
+    pub(crate) fn scan_skipping(
+        &self,
+        at: Hlc,
+        range: &KeyRange,
+        portion: Portion,
+        direction: Direction,
+        expired_at: Option<Hlc>,
+    ) -> Result<Vec<(Key, Versioned)>, SnapshotError> {
         let at = self.check_kept(at)?;
-        self.unless_failed(self.versions.portion(range, at, portion, direction))
+        self.unless_failed(
+            self.versions
+                .portion_skipping(range, at, portion, direction, expired_at),
+        )
     }
 
     /// Evaluates `transaction` over the snapshot at `at`, and keeps no result.
@@ -395,5 +410,16 @@ impl<V: Versions> View for Snapshot<'_, V> {
 
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
         self.versions.portion(range, self.at, portion, direction)
+    }
+
+    fn scan_skipping(
+        &self,
+        range: &KeyRange,
+        portion: Portion,
+        direction: Direction,
+        expired_at: Option<Hlc>,
+    ) -> Vec<(Key, Versioned)> {
+        self.versions
+            .portion_skipping(range, self.at, portion, direction, expired_at)
     }
 }

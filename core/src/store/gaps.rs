@@ -1,16 +1,23 @@
-//! Scans that skip long stretches of deleted keys.
+//! Scans that skip long stretches of deleted keys and expired rows.
 //!
 //! A deletion stays in the store while a snapshot may need what it hides. At the head of a queue,
 //! every scan would walk over all deletions of the last minute to reach its first entry. A scan
 //! therefore notes a long stretch as a *gap*, and later scans seek past it. Gaps live in memory and
-//! change no result. Tests: here and in `tests/store/versions.rs`.
+//! change no result.
+//!
+//! Rows that have expired and are not collected yet are in the way like deletions, but only for a
+//! scan that hides them, and only from their expiry on. Their gaps are kept apart, because scans of
+//! the two kinds would otherwise keep cutting up each other's.
+//!
+//! Tests: here, in `versions/tests.rs` and in `tests/store/versions.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::{Portion, hurry};
+use crate::codec::{expiry_of, is_expired_row};
 use crate::key::{Direction, Key, KeyRange};
-use crate::time::Timestamp;
+use crate::time::{Hlc, Timestamp};
 use crate::transaction::Versioned;
 
 /// A scan looks for a gap at every so many deletions in a row, so most scans take no lock.
@@ -22,35 +29,57 @@ const SEEK_COST: usize = 8;
 /// The cost of passing a stretch, in deletions, from which it is noted.
 const NOTED_COST: usize = 32;
 
-/// How many gaps are kept. Beyond that the older half is forgotten.
+/// How many gaps of each kind are kept. Beyond that the older half is forgotten.
 const GAPS_MAX: usize = 1024;
 
 /// A key of the store, and the value that a snapshot sees of it, if any.
 pub(super) type Slot = (Key, Option<Versioned>);
 
+/// What a scan asks for: the first portion of `range` at the snapshot `at`.
+#[derive(Clone, Copy)]
+pub(super) struct Sought<'a> {
+    pub(super) range: &'a KeyRange,
+    pub(super) at: Timestamp,
+    pub(super) portion: Portion,
+    pub(super) direction: Direction,
+    /// Rows that have expired at this time may be left out.
+    pub(super) expired_at: Option<Hlc>,
+}
+
 /// The known gaps of one store.
 #[derive(Debug, Default)]
 pub(super) struct Gaps {
-    /// Disjoint, by their first keys.
-    known: Mutex<BTreeMap<Key, Gap>>,
+    known: Mutex<Known>,
     /// No version lies above this. Only a scan that sees all versions can tell that keys are gone.
     highest: Option<Timestamp>,
+}
+
+/// The gaps of each kind are disjoint, and listed by their first keys.
+#[derive(Debug, Default)]
+struct Known {
+    /// Gaps of deletions alone.
+    deleted: BTreeMap<Key, Gap>,
+    /// Gaps that also have expired rows.
+    expired: BTreeMap<Key, Gap>,
 }
 
 #[derive(Clone, Debug)]
 struct Gap {
     /// The first key behind the gap.
     end: Key,
-    /// No snapshot from this one on sees a value in the gap.
+    /// The latest expiry of the rows in the gap, if it has any.
+    expiry: Option<Hlc>,
+    /// No snapshot from this one on sees a value in the gap, other than those rows.
     since: Timestamp,
 }
 
-/// The deleted keys that a scan has passed since its last entry. `end` may be the highest of them,
-/// which saves computing the key behind it.
+/// The keys that a scan has passed since its last entry. `end` may be the highest of them, which
+/// saves computing the key behind it.
 struct Stretch {
     start: Key,
     end: Key,
-    deletions: usize,
+    expiry: Option<Hlc>,
+    keys: usize,
     seeks: usize,
 }
 
@@ -66,29 +95,37 @@ impl Gaps {
     pub(super) fn written(&mut self, key: &Key, at: Timestamp, is_deletion: bool) {
         self.highest = self.highest.max(Some(at));
         let known = self.known.get_mut().unwrap_or_else(PoisonError::into_inner);
-        if !is_deletion && !known.is_empty() && around(known, key).is_some() {
-            cut(known, key, &key.next());
+        for gaps in [&mut known.deleted, &mut known.expired] {
+            if !is_deletion && !gaps.is_empty() && around(gaps, key).is_some() {
+                cut(gaps, key, &key.next());
+            }
         }
     }
 
-    /// The first portion of `range` at the snapshot `at`. `seek` gives the slots of a range that is
-    /// not empty, in the scan's direction.
+    /// Carries out a scan. `seek` gives the slots of a range that is not empty, in its direction.
     pub(super) fn scan<I: Iterator<Item = Result<Slot, E>>, E>(
         &self,
-        (range, at, portion, direction): (&KeyRange, Timestamp, Portion, Direction),
+        sought: Sought<'_>,
         seek: impl Fn(&KeyRange) -> Result<I, E>,
     ) -> Result<Vec<(Key, Versioned)>, E> {
-        self.scan_in_stretches((range, at, portion, direction), seek, |_, _, _| Ok(0))
+        self.scan_in_stretches(sought, seek, |_, _, _| Ok(0))
     }
 
     /// The same, where `take_stretch` may move further entries straight into the result, up to the
-    /// end of a portion or the next deletion. It returns their bytes.
+    /// end of a portion or the next deletion. It returns their bytes, and need not skip expired rows.
     pub(super) fn scan_in_stretches<I: Iterator<Item = Result<Slot, E>>, E>(
         &self,
-        (range, at, portion, direction): (&KeyRange, Timestamp, Portion, Direction),
+        sought: Sought<'_>,
         seek: impl Fn(&KeyRange) -> Result<I, E>,
         take_stretch: impl Fn(&mut I, Portion, &mut Vec<(Key, Versioned)>) -> Result<usize, E>,
     ) -> Result<Vec<(Key, Versioned)>, E> {
+        let Sought {
+            range,
+            at,
+            portion,
+            direction,
+            expired_at,
+        } = sought;
         let (mut entries, mut bytes) = (Vec::new(), 0);
         if portion.entries == 0 || range.is_empty() {
             return Ok(entries);
@@ -97,10 +134,13 @@ impl Gaps {
         while entries.len() < portion.entries && (bytes < portion.bytes || entries.is_empty()) {
             let (key, seen) = match slots.next() {
                 Some(Ok(slot)) => slot,
-                Some(Err(error)) => return Err(self.interrupt((range, at, direction), entries, passed, error)),
+                Some(Err(error)) => return Err(self.interrupt(sought, entries, passed, error)),
                 None => break,
             };
-            if let Some(versioned) = seen {
+            let expiry = expired_at.and_then(|now| passed_expiry(&key, seen.as_ref()?, now));
+            if let Some(versioned) = seen
+                && expiry.is_none()
+            {
                 self.note(passed.take(), at);
                 let entry = (key, versioned);
                 bytes += Portion::bytes_of(&entry);
@@ -113,16 +153,18 @@ impl Gaps {
                 continue;
             }
             let stretch = passed.get_or_insert_with(|| Stretch::at(&key));
-            stretch.deletions += 1;
+            stretch.keys += 1;
+            stretch.expiry = stretch.expiry.max(expiry);
             let gap = stretch
-                .deletions
+                .keys
                 .is_multiple_of(LOOK_EVERY)
-                .then(|| self.find(&key, at));
-            let Some((start, end)) = gap.flatten() else {
+                .then(|| self.find(&key, at, expired_at));
+            let Some((start, Gap { end, expiry, .. })) = gap.flatten() else {
                 stretch.include(key.clone(), key);
                 continue;
             };
             stretch.seeks += 1;
+            stretch.expiry = stretch.expiry.max(expiry);
             stretch.include(start.clone(), end.clone());
             let rest = match (direction, range.end()) {
                 (Direction::Forward, Some(last)) => KeyRange::new(end, last.clone()),
@@ -142,7 +184,9 @@ impl Gaps {
     #[cold]
     fn interrupt<E>(
         &self,
-        (range, at, direction): (&KeyRange, Timestamp, Direction),
+        Sought {
+            range, at, direction, ..
+        }: Sought<'_>,
         entries: Vec<(Key, Versioned)>,
         passed: Option<Stretch>,
         error: E,
@@ -159,26 +203,35 @@ impl Gaps {
         error
     }
 
-    /// The bounds of the gap around `key` that holds at the snapshot `at`.
-    fn find(&self, key: &Key, at: Timestamp) -> Option<(Key, Key)> {
+    /// A gap around `key`, with its first key, that holds at the snapshot `at` for a scan that
+    /// skips what has expired at this time.
+    fn find(&self, key: &Key, at: Timestamp, expired_at: Option<Hlc>) -> Option<(Key, Gap)> {
         let known = self.known();
-        let (start, gap) = around(&known, key).filter(|(_, gap)| gap.since <= at)?;
-        Some((start.clone(), gap.end.clone()))
+        let holds = |(_, gap): &(&Key, &Gap)| gap.since <= at && gap.expiry <= expired_at;
+        let mut around = [&known.expired, &known.deleted]
+            .into_iter()
+            .filter_map(|gaps| around(gaps, key));
+        around.find(holds).map(|(start, gap)| (start.clone(), gap.clone()))
     }
 
     #[inline]
     fn note(&self, passed: Option<Stretch>, at: Timestamp) {
         if let Some(stretch) = passed
-            && stretch.deletions + SEEK_COST * stretch.seeks >= NOTED_COST
+            && stretch.keys + SEEK_COST * stretch.seeks >= NOTED_COST
             && let Some(since) = self.highest.filter(|highest| *highest <= at)
         {
-            let (mut known, end) = (self.known(), stretch.end);
-            cut(&mut known, &stretch.start, &end);
-            known.insert(stretch.start, Gap { end, since });
+            let Stretch { start, end, expiry, .. } = stretch;
+            let mut known = self.known();
+            let gaps = match expiry {
+                Some(_) => &mut known.expired,
+                None => &mut known.deleted,
+            };
+            cut(gaps, &start, &end);
+            gaps.insert(start, Gap { end, expiry, since });
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, BTreeMap<Key, Gap>> {
+    fn known(&self) -> MutexGuard<'_, Known> {
         // Every gap is true by itself, so a change that a panic interrupted does no harm.
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -195,7 +248,8 @@ impl Stretch {
         Self {
             start: key.clone(),
             end: key.clone(),
-            deletions: 0,
+            expiry: None,
+            keys: 0,
             seeks: 0,
         }
     }
@@ -210,6 +264,11 @@ impl Stretch {
     }
 }
 
+/// The expiry of a row that has expired at `now`.
+fn passed_expiry(key: &Key, seen: &Versioned, now: Hlc) -> Option<Hlc> {
+    is_expired_row(key, &seen.value, now).then(|| expiry_of(&seen.value))?
+}
+
 fn around<'a>(known: &'a BTreeMap<Key, Gap>, key: &Key) -> Option<(&'a Key, &'a Gap)> {
     known.range(..=key).next_back().filter(|(_, gap)| *key < gap.end)
 }
@@ -220,8 +279,8 @@ fn cut(known: &mut BTreeMap<Key, Gap>, start: &Key, end: &Key) {
         && let Some((first, gap)) = known.remove_entry(&first.clone())
     {
         if first < *start {
-            let (end, since) = (start.clone(), gap.since);
-            known.insert(first, Gap { end, since });
+            let end = start.clone();
+            known.insert(first, Gap { end, ..gap });
         }
         if gap.end > *end {
             known.insert(end.clone(), gap);
@@ -253,19 +312,27 @@ mod tests {
     }
 
     fn key(queue: u16, number: u16) -> Key {
-        Key::new([queue.to_be_bytes(), number.to_be_bytes()].concat())
+        Key::new([&b"t\0"[..], &queue.to_be_bytes(), &number.to_be_bytes()].concat())
     }
 
     impl Counting {
         fn write(&mut self, key: Key, is_deletion: bool) {
+            self.put(key, (!is_deletion).then(Value::default));
+        }
+
+        fn put(&mut self, key: Key, value: Option<Value>) {
             self.writes += 1;
-            let (timestamp, value) = (at(self.writes), Value::default());
-            self.gaps.written(&key, timestamp, is_deletion);
-            let seen = (!is_deletion).then_some(Versioned { timestamp, value });
-            self.newest.insert(key, seen);
+            let timestamp = at(self.writes);
+            self.gaps.written(&key, timestamp, value.is_none());
+            self.newest
+                .insert(key, value.map(|value| Versioned { timestamp, value }));
         }
 
         fn pop(&mut self, direction: Direction) -> Option<Key> {
+            self.first(direction, None).inspect(|key| self.write(key.clone(), true))
+        }
+
+        fn first(&self, direction: Direction, expired_at: Option<Hlc>) -> Option<Key> {
             let seek = |range: &KeyRange| {
                 let end = range.end().expect("a bounded range");
                 let mut slots = self.newest.range(range.start().clone()..end.clone());
@@ -277,11 +344,15 @@ mod tests {
                 Ok::<_, Infallible>(slots.map(|(key, seen)| Ok((key.clone(), seen.clone()))))
             };
             let all = KeyRange::new(key(0, 0), key(u16::MAX, 0));
-            let scan = (&all, at(self.writes), Portion::of_entries(1), direction);
+            let scan = Sought {
+                range: &all,
+                at: at(self.writes),
+                portion: Portion::of_entries(1),
+                direction,
+                expired_at,
+            };
             let Ok(mut found) = self.gaps.scan(scan, seek);
-            let (key, _) = found.pop()?;
-            self.write(key.clone(), true);
-            Some(key)
+            found.pop().map(|(key, _)| key)
         }
     }
 
@@ -306,6 +377,25 @@ mod tests {
     }
 
     #[test]
+    fn expired_rows_are_passed_once_while_they_are_collected_and_stay_visible_to_other_scans() {
+        let mut store = Counting::default();
+        let (early, late) = (Hlc::from_bits(10), Hlc::from_bits(20));
+        for number in 0..5_000 {
+            let expiry = if number == 4_000 { late } else { early };
+            store.put(key(0, number), Some(crate::codec::expiring(&[], expiry)));
+        }
+        store.write(key(1, 0), false);
+        for collected in 0..1_000 {
+            assert_eq!(store.first(Direction::Forward, Some(late)), Some(key(1, 0)));
+            assert_eq!(store.pop(Direction::Forward), Some(key(0, collected)));
+        }
+        assert!(store.walked.get() < 5_000 + 2_000 * NOTED_COST, "{:?}", store.walked);
+        store.write(key(0, 4_500), false);
+        assert_eq!(store.first(Direction::Forward, Some(late)), Some(key(0, 4_500)));
+        assert_eq!(store.first(Direction::Forward, Some(early)), Some(key(0, 4_000)));
+    }
+
+    #[test]
     fn values_inside_a_gap_are_found_and_leave_a_bounded_number_of_gaps() {
         let mut store = Counting::default();
         (0..10_000).for_each(|number| store.write(key(0, number), true));
@@ -313,7 +403,7 @@ mod tests {
         let written = || (0..10_000).step_by(3).map(|number| key(0, number));
         for key in written() {
             store.write(key, false);
-            assert!(store.gaps.known().len() <= GAPS_MAX);
+            assert!(store.gaps.known().deleted.len() <= GAPS_MAX);
         }
         assert!(std::iter::from_fn(|| store.pop(Direction::Forward)).eq(written()));
     }

@@ -10,7 +10,7 @@ use indexmap::IndexMap;
 use indexmap::map::Entry;
 
 use super::chain::Chain;
-use super::gaps::Gaps;
+use super::gaps::{Gaps, Sought};
 use super::{History, Log, Portion, VersionVisitor, Versions, second_of};
 use crate::key::Direction;
 use crate::key::{Key, KeyRange, Value};
@@ -111,7 +111,25 @@ impl Versions for MemoryVersions {
         portion: Portion,
         direction: Direction,
     ) -> Vec<(Key, Versioned)> {
-        let Ok(found) = self.gaps.scan((range, at, portion, direction), |range| {
+        self.portion_skipping(range, at, portion, direction, None)
+    }
+
+    fn portion_skipping(
+        &self,
+        range: &KeyRange,
+        at: Timestamp,
+        portion: Portion,
+        direction: Direction,
+        expired_at: Option<Hlc>,
+    ) -> Vec<(Key, Versioned)> {
+        let sought = Sought {
+            range,
+            at,
+            portion,
+            direction,
+            expired_at,
+        };
+        let Ok(found) = self.gaps.scan(sought, |range| {
             let end = range.end().map_or(Bound::Unbounded, Bound::Excluded);
             let mut chains = self.chains_within((Bound::Included(range.start().clone()), end.cloned()));
             let chains = std::iter::from_fn(move || match direction {

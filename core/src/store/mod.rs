@@ -112,6 +112,20 @@ pub trait Versions: History {
     fn portion(&self, range: &KeyRange, at: Timestamp, portion: Portion, direction: Direction)
     -> Vec<(Key, Versioned)>;
 
+    /// The same, but it may pass over any rows that have expired at this time, as if they were
+    /// deleted.
+    #[doc(hidden)]
+    fn portion_skipping(
+        &self,
+        range: &KeyRange,
+        at: Timestamp,
+        portion: Portion,
+        direction: Direction,
+        _expired_at: Option<Hlc>,
+    ) -> Vec<(Key, Versioned)> {
+        self.portion(range, at, portion, direction)
+    }
+
     /// The first `limit` entries, however large they are.
     ///
     /// `at` must not be below [`History::oldest`].

@@ -46,6 +46,8 @@ impl View for Live<'_> {
         if page.iter().all(|(key, found)| self.is_live(key, found)) {
             return page;
         }
+        // Only a scan that has met an expired row lets the store skip them, so that other scans
+        // do not look at each row's expiry twice.
         let (mut live, mut asked) = (Vec::new(), portion);
         loop {
             let last = page.last().filter(|_| asked.is_filled_by(&page));
@@ -54,7 +56,7 @@ impl View for Live<'_> {
             match rest {
                 Some(rest) if !portion.is_filled_by(&live) && !self.is_abandoned() => {
                     asked.entries = PAST_EXPIRED;
-                    page = self.stored.scan(&rest, asked, direction);
+                    page = self.stored.scan_skipping(&rest, asked, direction, Some(self.now));
                 }
                 _ => return portion.of(live.into_iter()),
             }

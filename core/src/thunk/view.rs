@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::id::GroupId;
 use crate::key::{Direction, Key, KeyRange, Value};
+use crate::time::Hlc;
 use crate::transaction::{Outcome, Versioned};
 
 /// A snapshot that a thunk reads.
@@ -14,6 +15,19 @@ pub trait View {
 
     /// The first portion of `range` in this direction.
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)>;
+
+    /// The same, but it may pass over any rows that have expired at this time, as if they were
+    /// deleted. Which of them it still returns may differ between replicas.
+    #[doc(hidden)]
+    fn scan_skipping(
+        &self,
+        range: &KeyRange,
+        portion: Portion,
+        direction: Direction,
+        _expired_at: Option<Hlc>,
+    ) -> Vec<(Key, Versioned)> {
+        self.scan(range, portion, direction)
+    }
 
     /// Announces that these keys are about to be read. This has no visible effect.
     #[doc(hidden)]

@@ -230,6 +230,12 @@ pub fn expiry_of(value: &Value) -> Option<Hlc> {
     (annex.first()? & EXPIRES != 0).then(|| parse(value.as_bytes()))?
 }
 
+/// A row of no particular type that expires at this time.
+#[cfg(test)]
+pub(crate) fn expiring(plain: &[u8], expiry: Hlc) -> Value {
+    Annexed::new(plain, &[], &[]).with(Some(expiry), [])
+}
+
 /// Whether no reader sees a stored value at `now`.
 #[inline(always)]
 pub fn has_expired(value: &Value, now: Hlc) -> bool {

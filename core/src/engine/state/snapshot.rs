@@ -123,9 +123,15 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
         range: &KeyRange,
         portion: Portion,
         direction: Direction,
+        expired_at: Option<Hlc>,
     ) -> Result<Vec<(Key, Versioned)>, SnapshotError> {
         let read = |owner: &'a Shared<S>, range: &KeyRange| {
-            let scan = |rest: &KeyRange, portion| self.state(owner)?.scan(self.at.hlc, rest, portion, direction);
+            let scan = |rest: &KeyRange, portion| {
+                let state = self.state(owner)?;
+                state
+                    .executor()
+                    .scan_skipping(self.at.hlc, rest, portion, direction, expired_at)
+            };
             let stored = |rest: &KeyRange| hurry::scan_patiently((rest, portion), scan);
             match self.ahead(owner, |schedule| schedule.written_within(range, self.at)) {
                 Some(written) if !written.is_empty() => merged(&written, (range, portion, direction), stored),
@@ -222,7 +228,17 @@ impl<S: ReplicaState> View for Snapshot<'_, S> {
     }
 
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
-        self.found(|| self.entries(range, portion, direction))
+        self.scan_skipping(range, portion, direction, None)
+    }
+
+    fn scan_skipping(
+        &self,
+        range: &KeyRange,
+        portion: Portion,
+        direction: Direction,
+        expired_at: Option<Hlc>,
+    ) -> Vec<(Key, Versioned)> {
+        self.found(|| self.entries(range, portion, direction, expired_at))
     }
 }
 

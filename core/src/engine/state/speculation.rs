@@ -13,7 +13,7 @@ use std::sync::{Arc, PoisonError};
 use super::sync::{AtomicU64, Condvar, Mutex, MutexGuard, Ordering};
 use crate::key::{Direction, Key, KeyRange};
 use crate::thunk::{Effects, Portion, View};
-use crate::time::Timestamp;
+use crate::time::{Hlc, Timestamp};
 use crate::transaction::Versioned;
 
 /// How many speculations may wait for their turn: at first, and at most.
@@ -88,7 +88,8 @@ enum Progress {
 #[derive(Debug)]
 pub(crate) enum Read {
     Key(Key, Option<Timestamp>),
-    Range((KeyRange, Portion, Direction), Vec<(Key, Timestamp)>),
+    /// With the time at which it has skipped expired rows.
+    Range((KeyRange, Portion, Direction), Option<Hlc>, Vec<(Key, Timestamp)>),
 }
 
 impl Default for Speculations {
@@ -231,9 +232,13 @@ impl Read {
         Self::Key(key.clone(), found.map(|found| found.timestamp))
     }
 
-    pub(crate) fn of_range(scan: (KeyRange, Portion, Direction), found: &[(Key, Versioned)]) -> Self {
+    pub(crate) fn of_range(
+        scan: (KeyRange, Portion, Direction),
+        expired_at: Option<Hlc>,
+        found: &[(Key, Versioned)],
+    ) -> Self {
         let versions = found.iter().map(|(key, found)| (key.clone(), found.timestamp));
-        Self::Range(scan, versions.collect())
+        Self::Range(scan, expired_at, versions.collect())
     }
 
     /// Whether the same read of `view` finds the same versions.
@@ -242,11 +247,11 @@ impl Read {
         match (self, bug) {
             (_, Some(SpeculationBug::Unvalidated)) => true,
             (Self::Key(key, found), _) => version(key) == *found,
-            (Self::Range(_, found), Some(SpeculationBug::MissedInsert)) => {
+            (Self::Range(_, _, found), Some(SpeculationBug::MissedInsert)) => {
                 found.iter().all(|(key, found)| version(key) == Some(*found))
             }
-            (Self::Range((range, portion, direction), found), None) => {
-                let again = view.scan(range, *portion, *direction).into_iter();
+            (Self::Range((range, portion, direction), expired_at, found), None) => {
+                let again = view.scan_skipping(range, *portion, *direction, *expired_at).into_iter();
                 again
                     .map(|(key, again)| (key, again.timestamp))
                     .eq(found.iter().cloned())

@@ -228,7 +228,18 @@ impl View for WithHeld<'_> {
     }
 
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
-        let stored = |range: &KeyRange| Ok::<_, Infallible>(self.0.scan(range, portion, direction));
+        self.scan_skipping(range, portion, direction, None)
+    }
+
+    fn scan_skipping(
+        &self,
+        range: &KeyRange,
+        portion: Portion,
+        direction: Direction,
+        expired_at: Option<Hlc>,
+    ) -> Vec<(Key, Versioned)> {
+        let stored =
+            |range: &KeyRange| Ok::<_, Infallible>(self.0.scan_skipping(range, portion, direction, expired_at));
         let Ok(found) = merged(self.1, (range, portion, direction), stored);
         found
     }

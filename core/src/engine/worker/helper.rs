@@ -19,7 +19,7 @@ use crate::record::Header;
 use crate::replica::ReplicaState;
 use crate::store::{History, Portion, Versions, hurry};
 use crate::thunk::View;
-use crate::time::Timestamp;
+use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Footprint, Versioned};
 
 /// Evaluates records beside a [worker](crate::driver::Worker). There may be several helpers.
@@ -170,14 +170,26 @@ impl<S: ReplicaState> View for Speculative<'_, S> {
     }
 
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
+        self.scan_skipping(range, portion, direction, None)
+    }
+
+    fn scan_skipping(
+        &self,
+        range: &KeyRange,
+        portion: Portion,
+        direction: Direction,
+        expired_at: Option<Hlc>,
+    ) -> Vec<(Key, Versioned)> {
         self.speculation.read(|snapshot| {
             let snapshot = Cell::from_mut(snapshot);
             let scan = |rest: &KeyRange, portion| {
-                self.read(snapshot, |all, at| all.portion(rest, at, portion, direction))
-                    .ok_or(())
+                self.read(snapshot, |all, at| {
+                    all.portion_skipping(rest, at, portion, direction, expired_at)
+                })
+                .ok_or(())
             };
             let found = hurry::scan_patiently((range, portion), scan).ok()?;
-            let read = Read::of_range((range.clone(), portion, direction), &found);
+            let read = Read::of_range((range.clone(), portion, direction), expired_at, &found);
             Some((found, read))
         })
     }
@@ -202,7 +214,17 @@ impl<S: ReplicaState> View for Ahead<'_, S> {
     }
 
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
+        self.scan_skipping(range, portion, direction, None)
+    }
+
+    fn scan_skipping(
+        &self,
+        range: &KeyRange,
+        portion: Portion,
+        direction: Direction,
+        expired_at: Option<Hlc>,
+    ) -> Vec<(Key, Versioned)> {
         self.is_beyond.update(|was| was || !self.footprint.may_scan(range));
-        self.snapshot.scan(range, portion, direction)
+        self.snapshot.scan_skipping(range, portion, direction, expired_at)
     }
 }

@@ -18,7 +18,7 @@ use crate::replica::ReplicaState;
 use crate::store::{History, Portion, Versions, hurry};
 use crate::thunk::unwind::catch;
 use crate::thunk::{Level, View};
-use crate::time::Timestamp;
+use crate::time::{Hlc, Timestamp};
 use crate::transaction::Versioned;
 
 /// Gives a worker's process threads that wait for the disk. `spawn` must start a job on another
@@ -120,8 +120,18 @@ impl<S: ReplicaState> View for Applied<'_, S> {
     }
 
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
+        self.scan_skipping(range, portion, direction, None)
+    }
+
+    fn scan_skipping(
+        &self,
+        range: &KeyRange,
+        portion: Portion,
+        direction: Direction,
+        expired_at: Option<Hlc>,
+    ) -> Vec<(Key, Versioned)> {
         let scan = |rest: &KeyRange, portion| {
-            self.read(|all| all.portion(rest, self.snapshot, portion, direction))
+            self.read(|all| all.portion_skipping(rest, self.snapshot, portion, direction, expired_at))
                 .ok_or(())
         };
         let is_own = self.map.is_none_or(|map| map.owners(range).iter().eq([self.own.id]));

@@ -14,6 +14,7 @@ use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::{CONTRIBUTION_BYTES_MAX, KEY_BYTES_MAX};
 use crate::record::marks::{Mark, copy_of, original_of};
 use crate::thunk::{Effects, Portion, View};
+use crate::time::Hlc;
 use crate::transaction::{Abort, Outcome, Transaction, Versioned};
 
 /// How often a thunk may fetch from one group. It starts over each time.
@@ -279,6 +280,16 @@ impl View for Claimed<'_> {
     }
 
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
+        self.scan_skipping(range, portion, direction, None)
+    }
+
+    fn scan_skipping(
+        &self,
+        range: &KeyRange,
+        portion: Portion,
+        direction: Direction,
+        expired_at: Option<Hlc>,
+    ) -> Vec<(Key, Versioned)> {
         let (own, range) = (&self.whole.own, &range.of_users());
         if self.is_abandoned() || range.is_empty() || portion.entries == 0 {
             return Vec::new();
@@ -293,8 +304,11 @@ impl View for Claimed<'_> {
         {
             return self.miss(range.start());
         }
+        // What is fetched from other groups depends on where each page ends, and must be the same
+        // on every replica.
+        let expired_at = expired_at.filter(|_| owners.clone().eq([own.group]));
         let found = owners.flat_map(|group| match group == own.group {
-            true => own.scan(range, portion, direction),
+            true => own.state.scan_skipping(range, portion, direction, expired_at),
             false => self.scan_from(group, range, portion, direction).unwrap_or_default(),
         });
         portion.of_unordered(found.collect(), direction)

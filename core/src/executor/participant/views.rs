@@ -12,7 +12,7 @@ use crate::query::Scan;
 use crate::record::marks::{copies, copy_of, original_of};
 use crate::store::{Portion, Versions};
 use crate::thunk::{Level, Order, Reservations, View};
-use crate::time::Timestamp;
+use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Ended, Footprint, Versioned};
 
 /// Whether a group shows this key. No record declares the rows of its contribution, so no reader
@@ -39,8 +39,19 @@ impl<V: Versions> View for Overlaid<'_, V> {
     }
 
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
+        self.scan_skipping(range, portion, direction, None)
+    }
+
+    fn scan_skipping(
+        &self,
+        range: &KeyRange,
+        portion: Portion,
+        direction: Direction,
+        expired_at: Option<Hlc>,
+    ) -> Vec<(Key, Versioned)> {
         let Self(versions, schedule, at) = *self;
-        let stored = |rest: &KeyRange| Ok::<_, Infallible>(versions.portion(rest, at, portion, direction));
+        let stored =
+            |rest: &KeyRange| Ok::<_, Infallible>(versions.portion_skipping(rest, at, portion, direction, expired_at));
         let Ok(found) = merged(&schedule.written_within(range, at), (range, portion, direction), stored);
         found
     }
@@ -171,13 +182,23 @@ impl View for Whole<'_> {
     }
 
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
+        self.scan_skipping(range, portion, direction, None)
+    }
+
+    fn scan_skipping(
+        &self,
+        range: &KeyRange,
+        portion: Portion,
+        direction: Direction,
+        expired_at: Option<Hlc>,
+    ) -> Vec<(Key, Versioned)> {
         if !self.is_open && !self.footprint.may_scan(range) {
             return Vec::new();
         }
         let range = range.of_users();
         let mut found = match self.given {
             Some(_) => Vec::new(),
-            None => self.own.scan(&range, portion, direction),
+            None => self.own.state.scan_skipping(&range, portion, direction, expired_at),
         };
         found.extend(self.values().flat_map(|values| values.scan(&range, portion, direction)));
         portion.of_unordered(found, direction)

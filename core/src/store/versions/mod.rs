@@ -40,7 +40,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use super::disk::Disk;
-use super::gaps::{Gaps, Slot};
+use super::gaps::{Gaps, Slot, Sought};
 use super::hurry;
 use super::runs::{self, Reading, Run};
 use super::{History, OutcomeTable, OutcomeVisitor, Portion, Space, StoreError, TableSizes, VersionVisitor, Versions};
@@ -557,17 +557,21 @@ impl Versions for DiskVersions {
         portion: Portion,
         direction: Direction,
     ) -> Vec<(Key, Versioned)> {
+        self.portion_skipping(range, at, portion, direction, None)
+    }
+
+    fn portion_skipping(&self, range: &KeyRange, at: Timestamp, portion: Portion, direction: Direction, expired_at: Option<Hlc>) -> Vec<(Key, Versioned)> {
+        let sought = Sought { range, at, portion, direction, expired_at };
         let erasures: Vec<_> = self.erasures().filter(|erasure| erasure.at <= at).collect();
         if erasures.is_empty() && crate::codec::takes_shortcuts() {
             let seek = |range: &KeyRange| self.slots(&self.reader.versions, (range, at, direction));
-            let scan = (range, at, portion, direction);
-            return self.read(|_| self.gaps.scan_in_stretches(scan, seek, read::Slots::take_stretch));
+            return self.read(|_| self.gaps.scan_in_stretches(sought, seek, read::Slots::take_stretch));
         }
         let seek = |range: &KeyRange| {
             let pieces = erasure::pieces(&erasures, range, direction).into_iter();
             Ok(pieces.flat_map(move |(piece, erased)| self.slots_above(erased, (&piece, at, direction))))
         };
-        self.read(|_| self.gaps.scan((range, at, portion, direction), seek))
+        self.read(|_| self.gaps.scan(sought, seek))
     }
 
     fn expect<'a>(&self, keys: impl Iterator<Item = &'a Key>) {

@@ -13,6 +13,9 @@ const LOG_BYTES: u64 = 32 << 20;
 /// The disk is low once less than one part in this many is left before the reserve.
 const LOW_SHARE: u64 = 8;
 
+/// Garbage is worth waiting for from one part in this many of the usable space on.
+const AWAITED_SHARE: u64 = 32;
+
 /// The space on the disk of some versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
@@ -21,6 +24,7 @@ pub struct Space {
     usable: u64,
     largest_file: u64,
     unflushed: u64,
+    reclaimable: u64,
 }
 
 impl Space {
@@ -31,7 +35,20 @@ impl Space {
             usable: free.saturating_add(stored),
             largest_file,
             unflushed,
+            reclaimable: 0,
         }
+    }
+
+    /// Notes that later flushes may free so many bytes.
+    pub(super) fn reclaiming(self, reclaimable: u64) -> Self {
+        Self { reclaimable, ..self }
+    }
+
+    /// Whether the versions that share a disk expect to free a good part of it.
+    pub(crate) fn is_about_to_grow(shares: &[Self]) -> bool {
+        let reclaimable: u64 = shares.iter().map(|share| share.reclaimable).sum();
+        let usable = shares.iter().map(|share| share.usable).max();
+        usable.is_some_and(|usable| reclaimable > usable / AWAITED_SHARE)
     }
 
     /// The bytes that are free.

@@ -140,6 +140,7 @@ impl<S: ReplicaState> Replica<S> {
     pub(super) fn heed_level(&self, findings: &Findings) {
         if let Some(state) = self.shared.read().on_disk().filter(|_| findings.may_divide_runs()) {
             state.versions().allow_dividing();
+            state.versions().allow_compressing();
         }
     }
 

@@ -1,6 +1,7 @@
-//! Blocks and sections that were read, kept in memory for the next read.
+//! Blocks, sections and filters that were read, kept in memory for the next read.
 
 use std::hash::{BuildHasherDefault, Hasher};
+use std::iter::Sum;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -8,6 +9,7 @@ use quick_cache::sync::{Cache, DefaultLifecycle};
 use quick_cache::{OptionsBuilder, Weighter};
 
 use super::block::{BLOCK_BYTES, Block};
+use super::filter::Filter;
 use super::section::Section;
 use super::spares::Spares;
 use crate::store::StoreError;
@@ -23,12 +25,35 @@ const READS_COUNTED: u64 = 1 << 17;
 /// The number of a file, and the number of a block or a section in it.
 type Place = (u64, usize);
 
+/// About how much memory the indexes of some files take, or would take if all were cached.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::store) struct IndexBytes {
+    /// What is always in memory.
+    pub(in crate::store) resident: u64,
+    /// The sections of paged files, and their filters alone.
+    pub(in crate::store) sections: u64,
+    pub(in crate::store) filters: u64,
+}
+
+impl Sum for IndexBytes {
+    fn sum<I: Iterator<Item = Self>>(files: I) -> Self {
+        files.fold(Self::default(), |all, file| Self {
+            resident: all.resident + file.resident,
+            sections: all.sections + file.sections,
+            filters: all.filters + file.filters,
+        })
+    }
+}
+
 /// The blocks of the runs of one store.
 #[derive(Debug)]
 pub(in crate::store) struct BlockCache {
     blocks: Cache<Place, Block, ByBytes, BuildHasherDefault<PlaceHasher>>,
     /// They have a share of their own, because each spares a read for many blocks.
     sections: Cache<Place, Arc<Section>, ByBytes, BuildHasherDefault<PlaceHasher>>,
+    /// The filters of sections, once more. A look-up asks one in every run but needs the rest of a
+    /// section, which is several times as large, only in the run that has its key.
+    filters: Cache<Place, Arc<Filter>, ByBytes, BuildHasherDefault<PlaceHasher>>,
     has_had_flaws: AtomicBool,
     spares: Mutex<Spares>,
     bytes: AtomicU64,
@@ -80,6 +105,12 @@ impl Weighter<Place, Arc<Section>> for ByBytes {
     }
 }
 
+impl Weighter<Place, Arc<Filter>> for ByBytes {
+    fn weight(&self, _: &Place, filter: &Arc<Filter>) -> u64 {
+        filter.cached_bytes()
+    }
+}
+
 fn cache_of<T: Clone>(bytes: usize) -> Cache<Place, T, ByBytes, BuildHasherDefault<PlaceHasher>>
 where
     ByBytes: Weighter<Place, T>,
@@ -104,6 +135,7 @@ impl BlockCache {
         Self {
             blocks: cache_of(bytes),
             sections: cache_of(bytes / 2),
+            filters: cache_of(bytes / 4 * 3),
             has_had_flaws: AtomicBool::new(false),
             spares: Mutex::default(),
             bytes: AtomicU64::new(bytes as u64),
@@ -112,12 +144,31 @@ impl BlockCache {
         }
     }
 
-    /// Leaves `resident` bytes to what is always in memory, but keeps an eighth in any case. The
-    /// sections, which have `paged` bytes in all, get up to half of the rest.
-    pub(in crate::store) fn share_with(&self, (resident, paged): (u64, u64)) {
-        let left = self.bytes().saturating_sub(resident).max(self.bytes() / 8);
-        self.sections.set_capacity(left / 2);
-        self.blocks.set_capacity(left - paged.min(left / 2));
+    /// Divides its bytes. It leaves room for what is always in memory, but keeps an eighth in any
+    /// case. Of the rest the filters may take three quarters, then the sections up to half, and the
+    /// blocks get what those two do not need.
+    pub(in crate::store) fn share_with(&self, indexes: IndexBytes) {
+        let left = self.bytes().saturating_sub(indexes.resident).max(self.bytes() / 8);
+        let filters_max = left / 4 * 3;
+        let without_filters = left - indexes.filters.min(filters_max);
+        let sections_max = (left / 2).min(without_filters / 3 * 2);
+        self.filters.set_capacity(filters_max);
+        self.sections.set_capacity(sections_max);
+        self.blocks
+            .set_capacity(without_filters - indexes.sections.min(sections_max));
+    }
+
+    /// Whether a store with this cache goes on after the error.
+    pub(in crate::store) fn outlives(&self, error: &StoreError) -> bool {
+        error.is_damage() && self.alarm.get().is_some()
+    }
+
+    /// The result of a read that upkeep can do without, or `None` if it has met damage.
+    pub(in crate::store) fn unless_damaged<T>(&self, read: Result<T, StoreError>) -> Result<Option<T>, StoreError> {
+        match read {
+            Err(error) if self.outlives(&error) => Ok(None),
+            read => read.map(Some),
+        }
     }
 
     pub(in crate::store) fn bytes(&self) -> u64 {
@@ -138,6 +189,21 @@ impl BlockCache {
     pub(in crate::store) fn clear(&self) {
         self.blocks.clear();
         self.sections.clear();
+        self.filters.clear();
+    }
+
+    /// Whether the filter of a section knows this hash, if the filter is here.
+    pub(super) fn ask_filter(&self, place: Place, hash: u64) -> Option<bool> {
+        self.filters.get(&place).map(|filter| filter.may_have(hash))
+    }
+
+    /// The same, which does not count as a read.
+    pub(super) fn peek_filter(&self, place: Place, hash: u64) -> Option<bool> {
+        self.filters.peek(&place).map(|filter| filter.may_have(hash))
+    }
+
+    pub(super) fn insert_filter(&self, place: Place, filter: Filter) {
+        self.filters.insert(place, Arc::new(filter));
     }
 
     /// Returns a section, which `read` supplies if it is not here.
@@ -157,7 +223,9 @@ impl BlockCache {
         self.sections.peek(&place)
     }
 
+    /// Removes a section and its filter.
     pub(super) fn remove_section(&self, place: Place) {
+        self.filters.remove(&place);
         self.sections.remove(&place);
     }
 

@@ -17,7 +17,7 @@ pub(crate) const FORMAT_AT: (&str, usize) = ("identity", 8);
 
 /// Whether releases that cannot decompress refuse this directory. Until then a node may return to
 /// one.
-pub(super) fn is_allowed(disk: &dyn Disk) -> bool {
+pub(in crate::store) fn is_allowed(disk: &dyn Disk) -> bool {
     let ((name, offset), mut format) = (FORMAT_AT, [0; 4]);
     disk.names().is_ok_and(|names| names.iter().any(|found| found == name))
         && disk

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::vec;
 
 use super::block::{Block, RowSpan};
+use super::erased::Erased;
 use super::file::RunFile;
 use super::name::{FRONT, compare, cut, row_name};
 use super::row::Row;
@@ -34,7 +35,9 @@ pub(in crate::store) enum Reading {
     Streamed,
     /// The same, without the blocks that have nothing above this time.
     StreamedAbove(Hlc),
-    /// One by one, and not kept, passing over damaged ones.
+    /// One by one, and not kept.
+    Singly,
+    /// The same, passing over damaged ones.
     Salvaged,
 }
 
@@ -58,11 +61,22 @@ pub(in crate::store) struct Rows {
 
 impl Rows {
     pub(in crate::store) fn new(runs: &[Arc<Run>], bounds: &Bounds, reading: Reading) -> Result<Self, StoreError> {
+        Self::without(&Erased::default(), runs, bounds, reading)
+    }
+
+    /// The same without the blocks that have only erased rows. Other erased rows still come.
+    pub(in crate::store) fn without(
+        erased: &Erased,
+        runs: &[Arc<Run>],
+        bounds: &Bounds,
+        reading: Reading,
+    ) -> Result<Self, StoreError> {
         let (cursors, order) = (Vec::with_capacity(runs.len()), Vec::with_capacity(runs.len()));
         let mut rows = Self { cursors, order };
         for run in runs.iter().filter(|run| reading.wants(Some(&run.totals.newest))) {
             rows.order.push(rows.cursors.len());
-            rows.cursors.push(Cursor::new(Arc::clone(run), bounds.clone(), reading));
+            rows.cursors
+                .push(Cursor::new(Arc::clone(run), bounds.clone(), reading, erased.clone()));
             rows.advance()?;
         }
         Ok(rows)
@@ -112,6 +126,7 @@ struct Cursor {
     run: Arc<Run>,
     bounds: Bounds,
     reading: Reading,
+    erased: Erased,
     /// The part of the run that is being read, and the first of its sections that is not begun.
     part: usize,
     next_section: usize,
@@ -128,7 +143,7 @@ struct Cursor {
 }
 
 impl Cursor {
-    fn new(run: Arc<Run>, bounds: Bounds, reading: Reading) -> Self {
+    fn new(run: Arc<Run>, bounds: Bounds, reading: Reading, erased: Erased) -> Self {
         Self {
             part: run
                 .parts()
@@ -139,6 +154,7 @@ impl Cursor {
             run,
             bounds,
             reading,
+            erased,
             ahead: Vec::new().into_iter(),
             block: Block::default(),
             span: RowSpan::default(),
@@ -227,14 +243,15 @@ impl Cursor {
 
     /// Reads the next wanted blocks that follow each other.
     fn read_ahead(&mut self, section: &Arc<Section>) -> Result<(), StoreError> {
-        let is_wanted = |block: &usize| self.reading.wants(section.index.newest.get(*block));
+        let is_wanted = |block: &usize| {
+            self.reading.wants(section.index.newest.get(*block)) && !self.erased.covers_block(&section.index, *block)
+        };
         let first = self.blocks.clone().find(is_wanted);
         self.blocks.start = first.unwrap_or(self.blocks.end);
         if !self.blocks.is_empty() {
-            let bytes = if self.reading == Reading::Salvaged {
-                0
-            } else {
-                STREAM_BYTES
+            let bytes = match self.reading {
+                Reading::Singly | Reading::Salvaged => 0,
+                Reading::Streamed | Reading::StreamedAbove(_) => STREAM_BYTES,
             };
             let near = section.blocks_within(&self.blocks, bytes);
             self.blocks.start += near.clone().take_while(is_wanted).count();

@@ -51,10 +51,12 @@ fn find_runs<'a>(runs: &'a [Arc<Run>], keys: impl Iterator<Item = &'a [u8]>) -> 
         {
             touch(keys.iter().map(|(_, hash)| section.filter.touch(*hash)));
         } else {
-            let parts = keys.iter().map(|(key, _)| (run.part_for(key), key));
-            parts
-                .filter(|(part, key)| part.spans(key))
-                .for_each(|(part, key)| part.file.announce_section(key));
+            for (key, hash) in &keys {
+                let part = run.part_for(key);
+                if part.spans(key) {
+                    part.file.announce_section(key, *hash);
+                }
+            }
         }
         for index in (0..keys.len()).rev() {
             let ((key, hash), part) = (keys[index], run.part_for(keys[index].0));

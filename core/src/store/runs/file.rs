@@ -17,8 +17,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::block::Block;
-use super::cache::BlockCache;
+use super::cache::{BlockCache, IndexBytes};
 use super::directory::Directory;
+use super::filter::Filter;
 use super::name::{cut, is_upto};
 use super::section::Section;
 use crate::codec;
@@ -226,6 +227,19 @@ impl RunFile {
             .map_or(self.entry.index_bytes / 2 * 3, Directory::memory_bytes)
     }
 
+    pub(in crate::store) fn index_bytes(&self) -> IndexBytes {
+        let mut bytes = IndexBytes {
+            resident: self.resident_bytes(),
+            ..IndexBytes::default()
+        };
+        if let Some(directory) = self.directory() {
+            let sections = directory.sections.len() as u64;
+            bytes.sections = self.entry.index_bytes / 2 * 3;
+            bytes.filters = sections * Filter::cached_bytes_for(self.entry.rows / sections);
+        }
+        bytes
+    }
+
     #[inline]
     pub(super) fn directory(&self) -> Option<&Directory> {
         match &self.index {
@@ -293,10 +307,36 @@ impl RunFile {
         }
     }
 
-    /// Tells the medium that the section of `key` will be read, unless it is in memory.
-    pub(super) fn announce_section(&self, key: &[u8]) {
+    /// Returns a section of a paged file unless its filter rules out the key with this hash. If it
+    /// does, only the filter is kept in the cache.
+    pub(super) fn section_if_it_may_have(
+        &self,
+        number: usize,
+        hash: u64,
+    ) -> Result<Option<Cow<'_, Arc<Section>>>, StoreError> {
+        let place = (self.entry.number, number);
+        if let Some(may_have) = self.cache.ask_filter(place, hash) {
+            return may_have.then(|| self.section(number)).transpose();
+        }
+        let section = self.section_once(number)?;
+        self.cache.insert_filter(place, section.filter.clone());
+        if !section.filter.may_have(hash) {
+            return Ok(None);
+        }
+        self.cache.section(place, || Ok(section)).map(Cow::Owned).map(Some)
+    }
+
+    /// Whether the cache has the filter of a section, and that rules out the key with this hash.
+    pub(super) fn is_known_to_lack(&self, section: usize, hash: u64) -> bool {
+        self.directory().is_some() && self.cache.peek_filter((self.entry.number, section), hash) == Some(false)
+    }
+
+    /// Tells the medium that the section of `key`, which has this hash, will be read, unless memory
+    /// has all that a look-up needs.
+    pub(super) fn announce_section(&self, key: &[u8], hash: u64) {
         let number = self.section_for(key);
         if let Some(directory) = self.directory()
+            && !self.is_known_to_lack(number, hash)
             && self.cache.peek_section((self.entry.number, number)).is_none()
         {
             let [first, _] = self.copies_of(directory, number);

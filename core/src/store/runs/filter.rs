@@ -19,13 +19,16 @@ const PLACE_BITS: u32 = (LINE_BYTES * 8).ilog2();
 
 const BITS_PER_KEY: usize = 10;
 
+/// What a cached filter takes beside its bits, which is as much again if its rows are large.
+const CACHE_ENTRY_BYTES: usize = 128;
+
 /// The hash by which a filter knows a key.
 pub(in crate::store) fn hash_of(key: &[u8]) -> u64 {
     xxh3_64(key)
 }
 
 /// The lines. Their number is a power of two.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(in crate::store) struct Filter(Vec<u8>);
 
 impl Filter {
@@ -42,6 +45,15 @@ impl Filter {
 
     pub(in crate::store) fn bytes(&self) -> &[u8] {
         &self.0
+    }
+
+    /// About how much memory a filter of so many keys takes in the cache.
+    pub(super) fn cached_bytes_for(keys: u64) -> u64 {
+        (bytes_for(keys) + CACHE_ENTRY_BYTES) as u64
+    }
+
+    pub(super) fn cached_bytes(&self) -> u64 {
+        (self.0.len() + CACHE_ENTRY_BYTES) as u64
     }
 
     pub(super) fn insert(&mut self, hash: u64) {

@@ -12,6 +12,7 @@ mod cache;
 pub(super) mod compression;
 mod cursor;
 mod directory;
+mod erased;
 mod fetch;
 mod file;
 mod filter;
@@ -28,8 +29,9 @@ mod spares;
 mod tree;
 mod writer;
 
-pub(super) use cache::BlockCache;
+pub(super) use cache::{BlockCache, IndexBytes};
 pub(super) use cursor::{Reading, Rows, bounds_of, has_holes};
+pub(super) use erased::Erased;
 pub(super) use fetch::fetch;
 pub(super) use file::{FileEntry, Hole, RunFile};
 pub(super) use filter::{Filter, hash_of};

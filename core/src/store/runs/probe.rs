@@ -54,12 +54,14 @@ impl Probe {
         let hash = hash_of(key);
         for (run, last) in &mut self.0 {
             let part = run.part_for(key);
-            let section = part
-                .spans(key)
-                .then(|| last.section(&part.file, part.file.section_for(key)));
-            let Some(section) = section.transpose()?.filter(|section| section.may_have(key, hash)) else {
+            let number = part.file.section_for(key);
+            if !part.spans(key) || part.file.is_known_to_lack(number, hash) {
                 continue;
-            };
+            }
+            let section = last.section(&part.file, number)?;
+            if !section.may_have(key, hash) {
+                continue;
+            }
             let is_upto = |name: &[u8]| is_upto(name, key, at);
             let block = last.block(
                 &part.file,
@@ -76,10 +78,10 @@ impl Probe {
 }
 
 /// What `read` makes of `count` rows at even distances in the bytes of a run. So each stands for as
-/// many bytes, and a large row may come several times.
+/// many bytes, and a large row may come several times. Rows in damaged blocks are left out.
 pub(in crate::store) fn sample<T>(run: &Run, count: u64, read: impl Fn(Row<'_>) -> T) -> Result<Vec<T>, StoreError> {
     let (mut last, mut parts, mut passed) = (Last::default(), run.parts(), 0);
-    let one = |place: u64| {
+    let mut one = |place: u64| {
         let wanted = (2 * place + 1) * run.totals.data_bytes / (2 * count);
         while passed + parts[0].bytes() <= wanted {
             (passed, parts) = (passed + parts[0].bytes(), &parts[1..]);
@@ -98,5 +100,8 @@ pub(in crate::store) fn sample<T>(run: &Run, count: u64, read: impl Fn(Row<'_>) 
         };
         Ok(read(block.row((0..block.rows() - 1).take_while(is_passed).count())))
     };
-    (0..count).map(one).collect()
+    let cache = &run.parts()[0].file.cache;
+    (0..count)
+        .filter_map(|place| cache.unless_damaged(one(place)).transpose())
+        .collect()
 }

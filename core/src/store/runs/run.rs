@@ -89,6 +89,11 @@ impl Part {
         self.file.entry().data_bytes - self.trimmed_bytes()
     }
 
+    /// About how many rows it has.
+    pub(in crate::store) fn rows(&self) -> u64 {
+        self.share_of(self.file.entry().rows)
+    }
+
     /// Its share of a figure of the whole file.
     fn share_of(&self, whole: u64) -> u64 {
         (u128::from(whole) * u128::from(self.bytes())).div_ceil(self.file.entry().data_bytes.into()) as u64
@@ -106,7 +111,8 @@ impl Part {
             FileIndex::Plain(one) => (one.filter.may_have(hash) && self.spans(key)).then_some(Cow::Borrowed(one)),
             FileIndex::Paged(..) if !self.spans(key) => None,
             FileIndex::Paged(all, _) => {
-                Some(self.file.section(all.section_for(key))?).filter(|one| one.may_have(key, hash))
+                let section = self.file.section_if_it_may_have(all.section_for(key), hash)?;
+                section.filter(|one| one.spans(key))
             }
         })
     }
@@ -157,7 +163,7 @@ impl Run {
                 live_bytes: totals.live_bytes + part.share_of(part.file.live_bytes),
                 stored_bytes: totals.stored_bytes + part.file.bytes(),
                 largest_file: totals.largest_file.max(part.file.bytes()),
-                rows: totals.rows + part.share_of(entry.rows),
+                rows: totals.rows + part.rows(),
                 garbage: totals.garbage + part.share_of(entry.garbage),
                 garbage_until: totals.garbage_until.max(entry.garbage_until),
                 newest: totals.newest.max(entry.newest.unwrap_or(Hlc::MAX)),

@@ -150,8 +150,12 @@ impl Section {
 
     /// Whether it may have rows of `key`, which has [this hash](super::hash_of).
     pub(super) fn may_have(&self, key: &[u8], hash: u64) -> bool {
+        self.filter.may_have(hash) && self.spans(key)
+    }
+
+    pub(super) fn spans(&self, key: &[u8]) -> bool {
         let (first, last) = self.keys();
-        self.filter.may_have(hash) && compare_keys(first, key).is_le() && compare_keys(key, last).is_le()
+        compare_keys(first, key).is_le() && compare_keys(key, last).is_le()
     }
 
     /// Where a block begins in the file, or after the last one where that ends.

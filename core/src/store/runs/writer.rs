@@ -40,6 +40,8 @@ struct Paging {
     directory: Directory,
     /// Their indexes, for the end of the file.
     indexes: Vec<u8>,
+    /// Their filters, for the cache.
+    filters: Vec<Filter>,
 }
 
 /// A file that is being written. It counts only after it is [finished](FileWriter::finish) and
@@ -121,13 +123,10 @@ impl FileWriter {
         self
     }
 
-    /// Compresses the blocks that have rows of tables, if the format of `disk` allows it. Those
-    /// repeat their descriptions and links, while raw values may be anything.
-    pub(in crate::store) fn compressing(self, disk: &dyn Disk) -> Self {
-        Self {
-            may_compress: compression::is_allowed(disk),
-            ..self
-        }
+    /// Compresses the blocks that have rows of tables, if it may. Those repeat their descriptions
+    /// and links, while raw values may be anything.
+    pub(in crate::store) fn compressing(self, may_compress: bool) -> Self {
+        Self { may_compress, ..self }
     }
 
     /// Makes it a paged file, with at most so many keys in a section.
@@ -250,6 +249,7 @@ impl FileWriter {
             keys_max,
             directory,
             indexes,
+            filters,
         } = self.paging.as_mut().expect("only paged files have several");
         let (first, stored) = (index.key(0), &self.buffer[start..]);
         if directory.sections.is_empty() {
@@ -271,7 +271,7 @@ impl FileWriter {
             newest: index.newest.iter().copied().max().unwrap_or_default(),
         });
         indexes.extend(stored);
-        self.filter = Filter::for_keys(*keys_max);
+        filters.push(std::mem::replace(&mut self.filter, Filter::for_keys(*keys_max)));
         (self.section_start, self.keys, self.chain_start) = (self.offset(), 0, 0);
         Ok(())
     }
@@ -337,10 +337,15 @@ impl FileWriter {
         if self.paging.is_some() && (self.first_block > 0 || self.index.lengths.len() > SECTION_BLOCKS) {
             self.end_section()?;
         }
+        let mut new_filters = Vec::new();
         let (index, start) = match self.paging.take().filter(|_| self.first_block > 0) {
             Some(Paging {
-                mut directory, indexes, ..
+                mut directory,
+                indexes,
+                filters,
+                ..
             }) => {
+                new_filters = filters;
                 self.entry.index_bytes = indexes.len() as u64;
                 self.buffer.extend(indexes);
                 let start = self.buffer.len();
@@ -360,6 +365,10 @@ impl FileWriter {
         self.entry.index_sum = xxh3_64(&self.buffer[start..]);
         self.write_buffer()?;
         self.entry.data_bytes -= self.entry.index_bytes;
+        // Every write of a row asks them, so they would otherwise be read back at once.
+        for (section, filter) in new_filters.into_iter().enumerate() {
+            cache.insert_filter((self.entry.number, section), filter);
+        }
         let mut file = RunFile::new(self.entry, self.path, self.file, index, Arc::clone(cache));
         file.live_bytes =
             (u128::from(self.entry.data_bytes) * u128::from(self.live_bytes) / u128::from(self.row_bytes)) as u64;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::super::StoreError;
 use super::super::chain::Version;
-use super::super::runs::{Part, Reading, Rows, Run, bounds_of};
+use super::super::runs::{BlockCache, Erased, Part, Reading, Rows, Run, bounds_of};
 use crate::encoding::{Decode, Encode};
 use crate::key::{Direction, Key, KeyRange};
 use crate::time::{Hlc, Timestamp};
@@ -46,23 +46,35 @@ impl Erasure {
     }
 
     /// The oldest of these runs that may have rows which it hides, and a part with such rows.
-    pub(super) fn last_unclean<'a>(&self, runs: &'a [Arc<Run>]) -> Result<Option<(&'a Run, &'a Part)>, StoreError> {
+    pub(super) fn last_unclean<'a>(
+        &self,
+        runs: &'a [Arc<Run>],
+        cache: &BlockCache,
+    ) -> Result<Option<(&'a Run, &'a Part)>, StoreError> {
         for run in runs.iter().rev() {
             let is_clean = |part: &&Part| self.clean_from.is_some_and(|from| part.number() >= from);
             for part in run.parts_within(&self.range).iter().filter(|part| !is_clean(part)) {
                 let keys = self
                     .range
                     .within(&KeyRange::new(part.first.clone(), part.last().next()));
-                if Rows::new(std::slice::from_ref(run), &bounds_of(&keys), Reading::Streamed)?
-                    .peek()
-                    .is_some()
-                {
+                // Only one block is needed, and a damaged one may have such rows.
+                let rows = Rows::new(std::slice::from_ref(run), &bounds_of(&keys), Reading::Singly);
+                if cache.unless_damaged(rows)?.is_none_or(|rows| rows.peek().is_some()) {
                     return Ok(Some((run, part)));
                 }
             }
         }
         Ok(None)
     }
+}
+
+/// The rows that these erasures hide, as far as an index can tell.
+pub(super) fn erased_by<'a>(erasures: impl Iterator<Item = &'a Erasure>) -> Erased {
+    Erased(
+        erasures
+            .map(|erasure| (erasure.range.clone(), erasure.at.hlc))
+            .collect(),
+    )
 }
 
 /// Forgets the erasures that hide nothing any more, and lets merges apply those that no snapshot
@@ -72,13 +84,14 @@ impl Erasure {
 pub(super) fn settle(
     erasures: &mut Vec<Erasure>,
     runs: &[Arc<Run>],
+    cache: &BlockCache,
     (oldest, next_number): (Hlc, u64),
 ) -> Result<(), StoreError> {
     let mut kept = Vec::new();
     for (place, erasure) in erasures.iter().enumerate() {
         let is_replaced = |later: &Erasure| later.clean_from.is_some() && later.range.covers(&erasure.range);
         let is_over = erasure.clean_from.is_some()
-            && (erasures[place + 1..].iter().any(is_replaced) || erasure.last_unclean(runs)?.is_none());
+            && (erasures[place + 1..].iter().any(is_replaced) || erasure.last_unclean(runs, cache)?.is_none());
         let clean_from = erasure
             .clean_from
             .or((erasure.flushed <= oldest).then_some(next_number));

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::super::StoreError;
-use super::super::runs::{Part, Probe, Run, Totals, sample};
+use super::super::runs::{BlockCache, Part, Probe, Run, Totals, sample};
 use super::erasure::Erasure;
 use crate::key::Key;
 use crate::time::{Hlc, Timestamp};
@@ -40,11 +40,13 @@ struct Sample {
 
 impl Garbage {
     /// Brings the samples up to date with these runs, the newest first. It draws none from a run
-    /// that `is_changing`.
+    /// that `is_changing`. Rows do not count as garbage if their file is damaged, since it cannot be
+    /// swept, or if only a damaged block could show that they are.
     pub(super) fn survey(
         &mut self,
         runs: &[Arc<Run>],
         erasures: &[Erasure],
+        cache: &BlockCache,
         is_changing: impl Fn(usize) -> bool,
     ) -> Result<(), StoreError> {
         let numbers = BTreeSet::from_iter(runs.iter().flat_map(|run| run.parts()).map(Part::number));
@@ -59,16 +61,23 @@ impl Garbage {
                 None if is_changing(place) => continue,
                 None => (Sample::draw(run)?, true),
             };
+            if run.damage().is_some() {
+                samples.retain(|sample| run.part_for(sample.key.as_bytes()).file.damage().is_none());
+            }
             let is_unknown = |run: &&Arc<Run>| is_new || !self.known.contains(&run.totals);
             let mut newer = Probe::new(runs[..=place].iter().filter(is_unknown));
             let mut older = Probe::new(&runs[place + 1..]);
             for sample in samples.iter_mut().filter(|sample| sample.dead_from == Hlc::MAX) {
                 let key = sample.key.as_bytes();
                 if sample.is_deletion && sample.hides.is_none_or(|run| !numbers.contains(&run)) {
-                    sample.hides = older.find(key, newest)?.map(|(_, run)| run);
+                    let Some(hidden) = cache.unless_damaged(older.find(key, newest))? else {
+                        continue;
+                    };
+                    sample.hides = hidden.map(|(_, file)| file);
                 }
                 let void = (sample.is_deletion && sample.hides.is_none()).then_some(sample.at);
-                let covered = newer.find(key, newest)?.map(|(at, _)| at).filter(|at| *at > sample.at);
+                let latest = cache.unless_damaged(newer.find(key, newest))?.flatten();
+                let covered = latest.map(|(at, _)| at).filter(|at| *at > sample.at);
                 let erased = erasures.iter().filter(|erasure| erasure.hides(key, sample.at));
                 let ends = void.into_iter().chain(covered).map(|at| at.hlc);
                 sample.dead_from = ends
@@ -95,7 +104,18 @@ impl Garbage {
             .map(|sample| sample.dead_from)
             .collect();
         ends.sort_unstable();
-        Some(ends[dead as usize - 1]).filter(|from| *from < Hlc::MAX)
+        ends.get(dead as usize - 1).copied().filter(|from| *from < Hlc::MAX)
+    }
+
+    /// About how many bytes of this run are garbage or are going to be. Without samples that is
+    /// unknown, and all of them may.
+    pub(super) fn doomed_bytes(&self, run: &Run) -> u64 {
+        let doomed = |samples: &Vec<Sample>| samples.iter().filter(|sample| sample.dead_from < Hlc::MAX).count() as u64;
+        run.totals.data_bytes / SAMPLES * self.samples.get(&run.totals).map_or(SAMPLES, doomed)
+    }
+
+    pub(super) fn has_samples_of(&self, run: &Run) -> bool {
+        self.samples.contains_key(&run.totals)
     }
 
     /// About how many of so many bytes of this run a snapshot from `oldest` on needs.
@@ -117,7 +137,8 @@ impl Garbage {
             };
             samples[nearest].iter().any(|sample| sample.dead_from <= oldest)
         };
-        run.parts().iter().filter(has_garbage).map(Part::number).collect()
+        let readable = run.parts().iter().filter(|part| part.file.damage().is_none());
+        readable.filter(has_garbage).map(Part::number).collect()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::super::Space;
-use super::super::runs::Run;
+use super::super::runs::{IndexBytes, Run};
 use crate::key::Key;
 use crate::table::range_of;
 
@@ -27,6 +27,8 @@ pub(super) struct Geometry {
     pub(super) section_keys: u64,
     /// New files are paged once the indexes in memory take so many bytes.
     pub(super) resident_bytes: u64,
+    /// They are also paged once those and the filters of paged files take so many bytes together.
+    pub(super) filtering_bytes: u64,
     /// How many bytes the merges of one flush read at least.
     pub(super) merged_bytes: u64,
 }
@@ -39,6 +41,7 @@ impl Geometry {
             file_bytes: fitting.clamp(FILE_BYTES_MIN, usual),
             section_keys: SECTION_KEYS,
             resident_bytes: (cache_bytes / 4).max(1 << 20),
+            filtering_bytes: (cache_bytes / 4 * 3).max(1 << 20),
             merged_bytes: usual,
         }
     }
@@ -49,8 +52,15 @@ impl Geometry {
             file_bytes,
             section_keys: 5,
             resident_bytes: 0,
+            filtering_bytes: 0,
             merged_bytes: file_bytes / 4,
         }
+    }
+
+    /// Whether a new file is paged beside files with these indexes. A plain file keeps its whole
+    /// index in memory, where several times as many keys could have their filters.
+    pub(super) fn pages(self, indexes: IndexBytes) -> bool {
+        indexes.resident >= self.resident_bytes || indexes.resident + indexes.filters >= self.filtering_bytes
     }
 
     /// From how many bytes on a merge takes over a file that overlaps no other, without reading it.

@@ -6,7 +6,9 @@
 use std::ops::Range;
 
 use super::super::StoreError;
-use super::super::runs::{FileWriter, Part, Probe, Reading, Row, RowCopy, Rows, Run, bounds_of, compare_keys};
+use super::super::runs::{
+    BlockCache, FileWriter, Part, Probe, Reading, Row, RowCopy, Rows, Run, bounds_of, compare_keys,
+};
 use super::erasure::Erasure;
 use super::writing::Writing;
 use crate::key::{Key, KeyRange};
@@ -110,10 +112,11 @@ impl Writing<'_> {
             writer,
             is_oldest: older.is_empty(),
             base: RowCopy::default(),
+            cache: self.cache,
             erasures: due.cloned().collect(),
             others: step.is_sweep.then(|| (Probe::new(newer), Probe::new(older))),
         };
-        let mut rows = Rows::new(inputs, &bounds_of(&step.keys), Reading::Streamed)?;
+        let mut rows = Rows::without(&self.erased(), inputs, &bounds_of(&step.keys), Reading::Streamed)?;
         let (mut read, mut bytes, mut last_key) = (0, 0, None::<Key>);
         while let Some(row) = rows.peek() {
             match (&last_key, &self.geometry) {
@@ -159,7 +162,7 @@ impl Writing<'_> {
     }
 
     /// Gives runs that are being merged these parts. Returns the positions of those that have any.
-    fn replace_runs(&mut self, runs: Range<usize>, mut lists: Vec<Vec<Part>>) -> Range<usize> {
+    pub(super) fn replace_runs(&mut self, runs: Range<usize>, mut lists: Vec<Vec<Part>>) -> Range<usize> {
         lists.retain(|parts| !parts.is_empty());
         let (count, goes_on) = (lists.len(), self.next.versions[runs.end - 1].joins_older);
         let new = lists
@@ -167,26 +170,35 @@ impl Writing<'_> {
             .zip(1..)
             .filter_map(|(parts, nth)| Run::new(parts, nth < count || goes_on));
         self.next.versions.splice(runs.clone(), new);
+        // The merge of the next newer run must not spread to older runs if its last one is gone.
+        if let Some(newer) = self.next.versions[..runs.start].last_mut()
+            && count == 0
+            && !goes_on
+            && newer.joins_older
+        {
+            *newer = Run::new(newer.parts().to_vec(), false).expect("it has parts");
+        }
         runs.start..runs.start + count
     }
 }
 
 /// The file that a step writes.
 #[derive(Debug)]
-struct Output {
+struct Output<'a> {
     writer: FileWriter,
     /// Whether there is no older run, so that a deletion has nothing to hide.
     is_oldest: bool,
     /// The newest row so far of its key at or below the oldest snapshot. It is written unless a
     /// newer row covers it.
     base: RowCopy,
+    cache: &'a BlockCache,
     /// The erasures whose rows no snapshot needs.
     erasures: Vec<Erasure>,
     /// The newer and the older runs, if rows are looked up there to find more garbage.
     others: Option<(Probe, Probe)>,
 }
 
-impl Output {
+impl Output<'_> {
     fn add(&mut self, row: Row<'_>, oldest: Hlc) -> Result<(), StoreError> {
         if self.erasures.iter().any(|erasure| erasure.hides(row.key(), row.at())) {
             return Ok(());
@@ -211,7 +223,12 @@ impl Output {
         let (key, at, is_value) = (row.key(), Timestamp::last_at(oldest), row.value().is_some());
         let is_needed = match &mut self.others {
             None => is_value || !self.is_oldest,
-            Some((newer, older)) => newer.find(key, at)?.is_none() && (is_value || older.find(key, at)?.is_some()),
+            // A row stays if a damaged block of another run would have to show that it is garbage.
+            Some((newer, older)) => {
+                let has_key =
+                    |probe: &mut Probe| self.cache.unless_damaged(probe.find(key, at).map(|row| row.is_some()));
+                has_key(newer)? != Some(true) && (is_value || has_key(older)? != Some(false))
+            }
         };
         if is_needed {
             self.writer.add_row(row)?;

@@ -135,10 +135,16 @@ impl DiskVersions {
         self.store.may_divide.store(true, Ordering::Relaxed);
     }
 
-    /// Has these new versions divide their runs whenever `other` may.
+    /// Lets new blocks be compressed, which releases before level 4 cannot read.
+    pub(crate) fn allow_compressing(&self) {
+        self.store.may_compress.store(true, Ordering::Relaxed);
+    }
+
+    /// Has these new versions divide and compress their runs whenever `other` may.
     pub(crate) fn divide_like(&mut self, other: &Self) {
         let store = Arc::get_mut(&mut self.store).expect("they were just opened");
         (store.may_divide, store.geometry) = (Arc::clone(&other.store.may_divide), other.store.geometry.clone());
+        store.may_compress = Arc::clone(&other.store.may_compress);
     }
 
     /// Opens versions that stay readable for 0.3.0, if they still are.
@@ -419,6 +425,14 @@ impl DiskVersions {
         bytes < (self.stored_bytes() / 1_000).clamp(ERASED_FROM_BYTES.0, ERASED_FROM_BYTES.1)
     }
 
+    /// Deletes a range without reading it.
+    fn erase(&mut self, range: &KeyRange, at: Timestamp) {
+        self.gaps.written(range.start(), at, true);
+        self.hot.erase(range);
+        self.catalog.forget(Some(at));
+        self.erasures.push(Erasure::new(range.clone(), at));
+    }
+
     /// All deleted ranges whose rows may still be there, ascending by time.
     fn erasures(&self) -> impl Iterator<Item = &Erasure> {
         self.reader.erasures.iter().chain(&self.erasures)
@@ -560,8 +574,21 @@ impl Versions for DiskVersions {
         self.portion_skipping(range, at, portion, direction, None)
     }
 
-    fn portion_skipping(&self, range: &KeyRange, at: Timestamp, portion: Portion, direction: Direction, expired_at: Option<Hlc>) -> Vec<(Key, Versioned)> {
-        let sought = Sought { range, at, portion, direction, expired_at };
+    fn portion_skipping(
+        &self,
+        range: &KeyRange,
+        at: Timestamp,
+        portion: Portion,
+        direction: Direction,
+        expired_at: Option<Hlc>,
+    ) -> Vec<(Key, Versioned)> {
+        let sought = Sought {
+            range,
+            at,
+            portion,
+            direction,
+            expired_at,
+        };
         let erasures: Vec<_> = self.erasures().filter(|erasure| erasure.at <= at).collect();
         if erasures.is_empty() && crate::codec::takes_shortcuts() {
             let seek = |range: &KeyRange| self.slots(&self.reader.versions, (range, at, direction));
@@ -612,10 +639,7 @@ impl Versions for DiskVersions {
         if self.deletes_each(range) {
             return super::delete_each(self, range, at);
         }
-        self.gaps.written(range.start(), at, true);
-        self.hot.erase(range);
-        self.catalog.forget(Some(at));
-        self.erasures.push(Erasure::new(range.clone(), at));
+        self.erase(range, at);
     }
 
     fn set_evaluated(&mut self, evaluated: Hlc) {

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use super::super::Space;
 use super::super::disk::Disk;
-use super::super::runs::{Run, RunFile};
+use super::super::runs::{IndexBytes, Run, RunFile};
 use super::erasure::Erasure;
 use super::manifest::Contents;
 use super::state::State;
@@ -25,6 +25,8 @@ pub(super) struct Reader {
     pub(super) state: State,
     /// The oldest snapshot from which on there is something to merge, if nothing more is written.
     pub(super) merge_from: Option<Hlc>,
+    /// About how many bytes may turn out to be garbage that later flushes drop.
+    pub(super) reclaimable_bytes: u64,
     /// For each run of outcomes the highest key in it and in all older ones.
     pub(super) outcomes_upto: OnceLock<Vec<Key>>,
 }
@@ -87,19 +89,15 @@ impl Reader {
     /// The space on `disk`, if it tells. `unflushed` is what the next flush adds.
     pub(super) fn space(&self, disk: &dyn Disk, unflushed: u64) -> Option<Space> {
         let largest = self.versions.iter().map(|run| run.totals.largest_file).max();
-        Some(Space::new(
+        let space = Space::new(
             disk.free_bytes()?,
             (self.stored_bytes(), largest.unwrap_or(0)),
             unflushed,
-        ))
+        );
+        Some(space.reclaiming(self.reclaimable_bytes))
     }
 
-    /// About how much memory the indexes take that are always there, and how much the others would.
-    pub(super) fn index_bytes(&self) -> (u64, u64) {
-        let paged = self.files().filter(|file| file.directory_bytes().is_some());
-        (
-            self.files().map(|file| file.resident_bytes()).sum(),
-            paged.map(|file| file.entry().index_bytes / 2 * 3).sum(),
-        )
+    pub(super) fn index_bytes(&self) -> IndexBytes {
+        self.files().map(|file| file.index_bytes()).sum()
     }
 }

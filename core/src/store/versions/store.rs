@@ -36,6 +36,8 @@ pub(super) struct Store {
     pub(super) patched_from: AtomicU64,
     /// Whether a run may be more than one plain file, which 0.3.0 cannot read.
     pub(super) may_divide: Arc<AtomicBool>,
+    /// Whether blocks may be compressed. The directory of a group has no identity that could say so.
+    pub(super) may_compress: Arc<AtomicBool>,
     /// Set by tests and simulators.
     pub(super) geometry: OnceLock<Geometry>,
 }
@@ -88,6 +90,7 @@ impl Store {
             versions,
             outcomes: open(&contents.outcomes, 0)?,
             merge_from: is_due.then_some(Hlc::ZERO).or(plan::due_from(&totals, u64::MAX)),
+            reclaimable_bytes: 0,
             erasures: contents.erasures,
             state: contents.state,
             outcomes_upto: OnceLock::new(),
@@ -109,6 +112,7 @@ impl Store {
             is_manifest_damaged: AtomicBool::new(false),
             patched_from: AtomicU64::new(0),
             may_divide,
+            may_compress: Arc::default(),
             geometry: OnceLock::new(),
             disk,
         }))
@@ -233,6 +237,7 @@ impl Store {
             .then(|| self.geometry.get().copied().unwrap_or_else(usual));
         let mut writing = Writing {
             geometry,
+            may_compress: self.may_compress.load(Ordering::Relaxed),
             merged_bytes: 0,
             left_out: 0,
             disk: &*self.disk,
@@ -298,6 +303,8 @@ impl Store {
         let oldest = state.oldest;
         self.write((oldest, &Layer::default()), |writing| {
             writing.next.state = state;
+            // Every release that reads divided runs can decompress.
+            writing.may_compress |= writing.geometry.is_some();
             writing.settle_erasures(oldest)?;
             let mut next = Some(Key::default());
             while let Some(start) = next.filter(|_| !writing.next.versions.is_empty()) {

@@ -1,5 +1,8 @@
 //! Stores of many tiny, paged files on a cold disk, against a store in memory.
 
+mod aging;
+mod metered;
+
 use std::cell::Cell;
 use std::ops::ControlFlow;
 
@@ -7,6 +10,7 @@ use rand::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
 use super::*;
+use crate::codec::{expiring, is_expired_row};
 use crate::store::MemoryVersions;
 use crate::store::disk::{Crash, SimulatedDisk};
 
@@ -40,12 +44,16 @@ fn history(versions: &impl History, oldest: Hlc) -> Vec<(Key, Timestamp, Option<
     all
 }
 
-/// Writes to two tables at random, and appends to a third.
+/// Writes to two tables at random, and appends to a third. If it `ages`, it also writes stretches
+/// of rows that expire, and erases ranges.
 struct Play {
     random: Xoshiro256PlusPlus,
     model: MemoryVersions,
     rows: u64,
     appended: u64,
+    ages: bool,
+    /// How many expired rows its scans have been spared.
+    skipped: usize,
 }
 
 impl Play {
@@ -55,6 +63,16 @@ impl Play {
             model: MemoryVersions::default(),
             rows: 8 << (seed % 6),
             appended: 0,
+            ages: false,
+            skipped: 0,
+        }
+    }
+
+    fn aging(seed: u64) -> Self {
+        Self {
+            ages: true,
+            rows: 128 << (seed % 2),
+            ..Self::new(seed)
         }
     }
 
@@ -68,6 +86,15 @@ impl Play {
 
     fn write(&mut self, versions: &mut DiskVersions) {
         let hlc = self.model.evaluated().next();
+        if self.ages {
+            self.age(
+                versions,
+                Timestamp {
+                    hlc,
+                    node: NodeId::new(0),
+                },
+            );
+        }
         for node in (1..=self.below(60) as u32).map(NodeId::new) {
             let (at, key) = (
                 Timestamp { hlc, node },
@@ -86,6 +113,46 @@ impl Play {
         versions.collect(Hlc::from_bits(hlc.bits().saturating_sub(self.below(12))));
     }
 
+    fn age(&mut self, versions: &mut DiskVersions, at: Timestamp) {
+        let (table, first) = (2 * self.below(2), self.below(self.rows));
+        let rows = first..self.rows.min(first + 40 + self.below(self.rows));
+        match self.below(5) {
+            0 => {
+                let range = KeyRange::new(key(table, rows.start), key(table + self.below(2), rows.end));
+                versions.erase(&range, at);
+                self.model.delete_range(&range, at);
+            }
+            1 | 2 => {
+                let ends = at.hlc.bits() + self.below(4);
+                for key in rows.map(|row| key(table, row)) {
+                    let value = expiring(&[7; 60], Hlc::from_bits(ends + self.below(2)));
+                    versions.put(key.clone(), at, Some(value.clone()));
+                    self.model.put(key, at, Some(value));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// A scan that skips expired rows finds all others, at whatever times earlier scans have run.
+    fn compare_skipping(&mut self, versions: &DiskVersions, at: Timestamp, direction: Direction) {
+        let now = Hlc::from_bits((at.hlc.bits() + 3).saturating_sub(self.below(8)));
+        let (range, portion) = (KeyRange::from(self.any_key()), Portion::of_entries(1 << self.below(10)));
+        let scan = |rest: &KeyRange, portion| {
+            versions.checked(versions.portion_skipping(rest, at, portion, direction, Some(now)))
+        };
+        let on_disk = hurry::scan_patiently((&range, portion), scan).unwrap();
+        let in_memory = self.model.portion_skipping(&range, at, portion, direction, Some(now));
+        for found in [on_disk, in_memory] {
+            let last = found.last().filter(|_| portion.is_filled_by(&found));
+            let passed = last.map_or_else(|| range.clone(), |(last, _)| range.through(last, direction));
+            let mut expected = self.model.scan(&passed, at, ALL, direction);
+            self.skipped += expected.len().saturating_sub(found.len());
+            expected.retain(|entry| !is_expired_row(&entry.0, &entry.1.value, now) || found.contains(entry));
+            assert!(found == expected, "{range:?} {direction:?} at {now}");
+        }
+    }
+
     /// Reads as a reader's thread does.
     fn compare(&mut self, versions: &DiskVersions) {
         for at in [versions.oldest(), versions.evaluated()].map(Timestamp::last_at) {
@@ -100,6 +167,9 @@ impl Play {
                     found == self.model.portion(&range, at, Portion { entries, bytes }, direction),
                     "{range:?} {direction:?}"
                 );
+                if self.ages {
+                    (0..3).for_each(|_| self.compare_skipping(versions, at, direction));
+                }
             }
         }
     }
@@ -117,9 +187,10 @@ fn is_merging(versions: &DiskVersions) -> bool {
 
 #[test]
 fn reads_find_what_was_written_while_merges_go_on_over_flushes_and_restarts() {
-    let mut unfinished = 0;
-    for seed in 0..12 {
-        let (mut play, disk, file_bytes) = (Play::new(seed), SimulatedDisk::new(seed), 1_000 << (seed % 4));
+    let (mut unfinished, mut skipped) = (0, 0);
+    for seed in 0..16 {
+        let mut play = if seed < 12 { Play::new(seed) } else { Play::aging(seed) };
+        let (disk, file_bytes) = (SimulatedDisk::new(seed), 1_000 << (seed % 4));
         let mut versions = open(&disk, file_bytes);
         disk.make_cold();
         for round in 1..=40 {
@@ -143,8 +214,45 @@ fn reads_find_what_was_written_while_merges_go_on_over_flushes_and_restarts() {
         drop(versions);
         DiskVersions::compact(Arc::new(disk.clone()), "v", 0).unwrap();
         play.compare_history(&open(&disk, file_bytes));
+        skipped += play.skipped;
     }
-    assert!(unfinished > 100, "{unfinished}");
+    assert!(unfinished > 100 && skipped > 10_000, "{unfinished}, {skipped}");
+}
+
+/// Crashes at every step of the flushes that drop an erased file, and returns how many those were.
+fn crash_while_dropping(seed: u64) -> usize {
+    let (mut play, disk) = (Play::aging(seed), SimulatedDisk::new(seed));
+    let mut versions = open(&disk, 3_000);
+    let mut dropping = 0;
+    for _ in 0..40 {
+        let before = versions.flushed();
+        play.write(&mut versions);
+        let due = versions
+            .erasures()
+            .filter(|erasure| erasure.flushed <= versions.oldest());
+        let erased = erasure::erased_by(due);
+        let mut parts = versions.reader.versions.iter().flat_map(|run| run.parts());
+        if !parts.any(|part| erased.covers_part(part)) {
+            flush(&mut versions);
+            continue;
+        }
+        dropping += 1;
+        disk.record();
+        flush(&mut versions);
+        for moment in disk.recorded() {
+            let found = open(&moment.crash(Crash::Random(play.below(u64::MAX))), 3_000);
+            assert!([before, versions.flushed()].contains(&found.flushed()));
+            play.compare_history(&found);
+            play.compare_skipping(&found, Timestamp::last_at(found.flushed()), Direction::Forward);
+        }
+    }
+    dropping
+}
+
+#[test]
+fn a_crash_at_any_step_of_dropping_erased_files_and_blocks_leaves_a_whole_flush() {
+    let dropping: usize = (0..5).map(crash_while_dropping).sum();
+    assert!(dropping >= 4, "{dropping}");
 }
 
 #[test]

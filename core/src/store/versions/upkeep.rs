@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::super::runs::{Part, Reading, Rows, Run, RunFile, Totals, bounds_of};
+use super::super::runs::{Erased, Part, Reading, Rows, Run, RunFile, Totals, bounds_of};
 use super::super::{Space, StoreError};
-use super::erasure::ERASURES_MAX;
-use super::garbage::{Garbage, SAMPLES};
+use super::erasure::{ERASURES_MAX, erased_by};
+use super::garbage::{Garbage, SAMPLED_FROM_BYTES, SAMPLES};
 use super::merge::Step;
 use super::plan::{self, Load};
 use super::writing::Writing;
@@ -73,10 +73,12 @@ impl Upkeep {
         (oldest, written): (Hlc, u64),
     ) -> Result<(), StoreError> {
         let flush = writing.next.state.flushes;
-        let is_surveyed = writing.survey(self)?;
+        // This frees space without needing any.
+        writing.settle_erasures(oldest)?;
+        writing.survey(self)?;
         if flush >= self.again_from {
             match writing.take_steps(self, oldest, written) {
-                Err(error) if matches!(error, StoreError::Full { .. }) || writing.outlives(&error) => {
+                Err(error) if matches!(error, StoreError::Full { .. }) || writing.cache.outlives(&error) => {
                     self.swept.clear();
                     writing.give_up_merges(|_, _| true);
                     self.again_from = flush + if error.is_damage() { 1 } else { FLUSHES_WITHOUT_MERGES };
@@ -86,9 +88,7 @@ impl Upkeep {
                 taken => taken?,
             }
         }
-        if is_surveyed {
-            self.garbage.on_merged(&writing.next.versions);
-        }
+        self.garbage.on_merged(&writing.next.versions);
         self.swept = &self.swept & &writing.next.numbers();
         writing.survey(self)?;
         let (runs, dead) = (&writing.next.versions, dead_samples(writing.space(), Load::Quiet));
@@ -96,31 +96,49 @@ impl Upkeep {
         let swept = runs.iter().filter_map(|run| self.garbage.due_from(run, dead));
         writing.next.merge_from = swept
             .chain(plan::due_from(&writing.totals(), writing.step_bytes_max()))
+            .chain(writing.erased_files_from())
             .chain(has_begun.then_some(Hlc::ZERO))
             .min();
+        writing.next.reclaimable_bytes = writing.reclaimable_bytes(&self.garbage, oldest, dead);
         Ok(())
     }
 }
 
 impl Writing<'_> {
-    /// Samples the runs that are not about to change. Returns `false` if damage has prevented that.
-    fn survey(&self, Upkeep { garbage, swept, .. }: &mut Upkeep) -> Result<bool, StoreError> {
+    /// Samples the runs that are not about to change.
+    fn survey(&self, Upkeep { garbage, swept, .. }: &mut Upkeep) -> Result<(), StoreError> {
         let runs = &self.next.versions;
         let is_changing =
             |run| self.is_merging(run) || runs[run].parts().iter().any(|part| swept.contains(&part.number()));
-        self.unless_outlived(garbage.survey(runs, &self.next.erasures, is_changing))
+        garbage.survey(runs, &self.next.erasures, self.cache, is_changing)
     }
 
-    /// Whether the flush goes on after this error, and only leaves some upkeep undone.
-    fn outlives(&self, error: &StoreError) -> bool {
-        error.is_damage() && self.cache.alarm.get().is_some()
+    /// The oldest snapshot from which on a file can be dropped unread, or loses its damage.
+    fn erased_files_from(&self) -> Option<Hlc> {
+        let waiting = self.next.erasures.iter().filter(|erasure| erasure.clean_from.is_none());
+        let freeing = waiting.filter(|erasure| {
+            let erased = erased_by([*erasure].into_iter());
+            self.parts().any(|(_, part)| erased.covers_part(part)) || self.part_with_damage_in(&erased).is_some()
+        });
+        freeing.map(|erasure| erasure.flushed).min()
     }
 
-    fn unless_outlived(&self, result: Result<(), StoreError>) -> Result<bool, StoreError> {
-        match result {
-            Err(error) if self.outlives(&error) => Ok(false),
-            result => result.map(|()| true),
-        }
+    /// A part that is damaged only in these rows, with the position of its run.
+    fn part_with_damage_in(&self, erased: &Erased) -> Option<(usize, &Part)> {
+        let runs = self.next.versions.iter().enumerate();
+        let mut flawed = runs.flat_map(|(position, run)| run.flawed().map(move |part| (position, part)));
+        flawed.find(|(_, part)| part.file.damage().is_some() && erased.covers_damage_of(part))
+    }
+
+    /// How many bytes later flushes may free: the garbage of the runs with at least `dead` such
+    /// samples, unless there is no space to sweep them, and the runs that are being written again.
+    fn reclaimable_bytes(&self, garbage: &Garbage, oldest: Hlc, dead: u64) -> u64 {
+        let is_reclaimable = |run: &&Arc<Run>| match garbage.due_from(run, dead) {
+            Some(from) => from > oldest || self.can_sweep(garbage, run, oldest),
+            None => !garbage.has_samples_of(run) && run.totals.data_bytes >= SAMPLED_FROM_BYTES,
+        };
+        let runs = self.next.versions.iter().filter(is_reclaimable);
+        runs.map(|run| garbage.doomed_bytes(run)).sum()
     }
 
     fn totals(&self) -> Vec<Totals> {
@@ -145,8 +163,6 @@ impl Writing<'_> {
             true => (Load::Quiet, MERGED_WHEN_QUIET * least + written),
             false => (Load::Busy, least + MERGED_PER_BYTE * written),
         };
-        let settled = self.settle_erasures(oldest);
-        self.unless_outlived(settled)?;
         self.rewrite_outcomes()?;
         self.give_up_merges(|writing, runs| !writing.can_merge(runs));
         while self.merged_bytes < bytes_max
@@ -192,7 +208,8 @@ impl Writing<'_> {
 
     /// The most urgent step: for a damaged file, for the newest merge, for garbage, or for memory.
     fn next_step(&mut self, upkeep: &mut Upkeep, (oldest, load): (Hlc, Load)) -> Result<Option<Step>, StoreError> {
-        if let Some((run, part)) = self.parts().find(|(_, part)| part.file.awaits_rewrite()) {
+        let patched = self.parts().find(|(_, part)| part.file.awaits_rewrite());
+        if let Some((run, part)) = patched.or_else(|| self.part_with_damage_in(&self.erased())) {
             return Ok(Some(self.step_of_part(run, part)));
         }
         while let Some(runs) = self.next_merge(oldest, load) {
@@ -207,9 +224,8 @@ impl Writing<'_> {
                 return Ok(Some(step));
             }
         }
-        // Sweeps read all runs.
-        if self.next.versions.iter().any(|run| run.damage().is_some()) {
-            return Ok(None);
+        for part in self.next.versions.iter().flat_map(|run| run.flawed()) {
+            upkeep.swept.remove(&part.number());
         }
         if self.parts().all(|(_, part)| !upkeep.swept.contains(&part.number())) {
             upkeep.swept = self.next_sweep(&upkeep.garbage, (oldest, load))?;
@@ -248,41 +264,49 @@ impl Writing<'_> {
         due.into_iter().chain(begun).min_by_key(|runs| runs.start)
     }
 
+    fn can_sweep(&self, garbage: &Garbage, run: &Run, oldest: Hlc) -> bool {
+        let bytes = garbage.live_share(run, oldest, run.totals.largest_file);
+        let is_short = self.geometry.is_some() || bytes <= PLAIN_MERGE_BYTES_MAX;
+        // Some room is left for the error of the estimate.
+        self.space().map_or(is_short, |space| {
+            bytes / 8 * 9 < space.free() && (is_short || space.is_low())
+        })
+    }
+
     /// The files with garbage of the oldest run that has much of it.
     fn next_sweep(&self, garbage: &Garbage, (oldest, load): (Hlc, Load)) -> Result<BTreeSet<u64>, StoreError> {
         let (runs, space) = (&self.next.versions, self.space());
-        let is_possible = |run: &Run| {
-            let bytes = garbage.live_share(run, oldest, run.totals.largest_file);
-            let is_short = self.geometry.is_some() || bytes <= PLAIN_MERGE_BYTES_MAX;
-            // Some room is left for the error of the estimate.
-            space.map_or(is_short, |space| {
-                bytes / 8 * 9 < space.free() && (is_short || space.is_low())
-            })
-        };
+        let is_possible = |run: &Run| self.can_sweep(garbage, run, oldest);
         let is_worth = |run: &Run| {
             garbage
                 .due_from(run, dead_samples(space, load))
                 .is_some_and(|from| from <= oldest)
         };
-        if let Some(run) = runs.iter().rfind(|run| is_worth(run) && is_possible(run)) {
-            return Ok(garbage.files_to_sweep(run, oldest));
+        let worth = runs.iter().rev().filter(|run| is_worth(run) && is_possible(run));
+        if let Some(files) = worth
+            .map(|run| garbage.files_to_sweep(run, oldest))
+            .find(|files| !files.is_empty())
+        {
+            return Ok(files);
         }
         let mut due = self.next.erasures.iter().filter(|erasure| erasure.clean_from.is_some());
         let Some(first) = due.next().filter(|_| due.count() >= ERASURES_MAX) else {
             return Ok(BTreeSet::new());
         };
-        let unclean = first.last_unclean(runs)?.filter(|(run, _)| is_possible(run));
+        let unclean = first.last_unclean(runs, self.cache)?;
+        let unclean = unclean.filter(|(run, part)| is_possible(run) && part.file.damage().is_none());
         Ok(BTreeSet::from_iter(unclean.map(|(_, part)| part.number())))
     }
 
     /// A part whose file wastes the space of rows that were merged away, or the memory of an index
     /// that was written for a larger budget or by an earlier release.
     fn unfit_part(&self) -> Option<(usize, &Part)> {
-        let is_memory_short = self.resident_bytes() > 2 * self.geometry?.resident_bytes + 4 * LARGE_INDEX_BYTES;
+        let is_memory_short = self.index_bytes().resident > 2 * self.geometry?.resident_bytes + 4 * LARGE_INDEX_BYTES;
         self.parts().find(|(run, part)| {
             let is_large = part.file.directory_bytes().is_none() && part.file.resident_bytes() > LARGE_INDEX_BYTES;
             (part.trimmed_bytes() > part.bytes() / 4 || is_memory_short && is_large)
                 && !self.is_merging(*run)
+                && part.file.damage().is_none()
                 && self.has_room_for(part)
         })
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::super::disk::Disk;
-use super::super::runs::{BlockCache, FileWriter, Part, Run};
+use super::super::runs::{BlockCache, Erased, FileWriter, IndexBytes, Part, Run, compression};
 use super::super::{Space, StoreError};
 use super::erasure;
 use super::geometry::Geometry;
@@ -25,6 +25,8 @@ pub(super) struct Writing<'a> {
     pub(super) next_number: &'a mut u64,
     /// `None` while every run must be one plain file.
     pub(super) geometry: Option<Geometry>,
+    /// Whether blocks may be compressed even if the directory does not say so.
+    pub(super) may_compress: bool,
     /// How many bytes of rows merges have read, and how many rows they have left out.
     pub(super) merged_bytes: u64,
     pub(super) left_out: u64,
@@ -41,11 +43,11 @@ impl Writing<'_> {
     /// Begins a file of versions. While runs are read often, its blocks go into the cache.
     pub(super) fn begin_versions(&mut self, keys_max: u64) -> Result<FileWriter, StoreError> {
         let writer = match self.geometry {
-            Some(one) if self.resident_bytes() >= one.resident_bytes => self.begin_file(0)?.paged(one.section_keys),
+            Some(one) if one.pages(self.index_bytes()) => self.begin_file(0)?.paged(one.section_keys),
             Some(_) => self.begin_file(keys_max.min(FileWriter::KEYS_MAX))?,
             None => self.begin_file(keys_max)?,
         };
-        let writer = writer.compressing(self.disk);
+        let writer = writer.compressing(self.may_compress || compression::is_allowed(self.disk));
         Ok(if self.is_read_often {
             writer.keep_in(self.cache)
         } else {
@@ -74,9 +76,8 @@ impl Writing<'_> {
         runs.flat_map(|(position, run)| run.parts().iter().map(move |part| (position, part)))
     }
 
-    /// How much memory their indexes always take.
-    pub(super) fn resident_bytes(&self) -> u64 {
-        self.parts().map(|(_, part)| part.file.resident_bytes()).sum()
+    pub(super) fn index_bytes(&self) -> IndexBytes {
+        self.parts().map(|(_, part)| part.file.index_bytes()).sum()
     }
 
     pub(super) fn space(&self) -> Option<Space> {
@@ -84,12 +85,28 @@ impl Writing<'_> {
     }
 
     /// Lets the merges that begin from now on drop what no snapshot from `oldest` on sees of
-    /// deleted ranges.
+    /// deleted ranges. Files that have nothing else are dropped at once, without being read.
     pub(super) fn settle_erasures(&mut self, oldest: Hlc) -> Result<(), StoreError> {
         erasure::settle(
             &mut self.next.erasures,
             &self.next.versions,
+            self.cache,
             (oldest, *self.next_number),
-        )
+        )?;
+        let erased = self.erased();
+        for run in (0..self.next.versions.len()).rev() {
+            let parts = self.next.versions[run].parts();
+            if parts.iter().any(|part| erased.covers_part(part)) {
+                let (dropped, kept): (Vec<_>, _) = parts.iter().cloned().partition(|part| erased.covers_part(part));
+                self.left_out += dropped.iter().map(Part::rows).sum::<u64>();
+                self.replace_runs(run..run + 1, vec![kept]);
+            }
+        }
+        Ok(())
+    }
+
+    /// The rows that erasures hide from every snapshot.
+    pub(super) fn erased(&self) -> Erased {
+        erasure::erased_by(self.next.erasures.iter().filter(|erasure| erasure.clean_from.is_some()))
     }
 }

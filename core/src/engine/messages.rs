@@ -471,6 +471,8 @@ pub struct Pressure {
     /// Whether the worker asks for credit, which [`Work::Resume`] grants.
     pub(crate) wants_credit: bool,
     pub(crate) space: Option<Space>,
+    /// Whether flushes are about to free a good part of the disk.
+    pub(crate) expects_space: bool,
     pub(crate) stored_bytes: Option<u64>,
     pub(crate) flushed: Hlc,
 }
@@ -484,10 +486,32 @@ impl Pressure {
         self.space.is_some_and(|space| space.needs_warning())
     }
 
-    /// What the engine must know at once when it changes.
-    pub(crate) fn flags(&self) -> [bool; 3] {
-        [self.is_pressed, self.is_disk_full(), self.is_disk_low()]
+    /// Whether the disk is low, but is not going to stay so.
+    pub(crate) fn is_disk_recovering(&self) -> bool {
+        self.expects_space && self.space.is_some_and(|space| space.is_low())
     }
+
+    /// What the engine must know at once when it changes.
+    pub(crate) fn flags(&self) -> [bool; 4] {
+        [
+            self.is_pressed,
+            self.is_disk_full(),
+            self.is_disk_low(),
+            self.is_disk_recovering(),
+        ]
+    }
+}
+
+/// Which of its own jobs the engine has disk space for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DiskRoom {
+    /// All of them.
+    Enough,
+    /// The disk is low, and garbage is about to be dropped. Jobs that write whole tables again
+    /// should wait for that.
+    Recovering,
+    /// Only the reserve is left, which is for deletions.
+    Full,
 }
 
 /// The cost of evaluating a batch, as far as the gate needs it.

@@ -101,11 +101,12 @@ impl<C: Caller> Admission<C> {
         Ok(())
     }
 
-    /// Whether the engine may add work of its own to a group.
+    /// Whether the engine may add work of its own to a group. On a full disk, that is only work
+    /// which [deletes](super::messages::DiskRoom).
     pub(crate) fn has_capacity(&self, cx: &Context, log: &Durability, group: GroupId, now: Now) -> bool {
         let is_short = |short: &GroupId| [group, GroupId::ROOT].contains(short);
         self.vitals.behind_by(cx, log, now).is_none()
-            && !self.resources.is_full()
+            && !self.resources.is_log_full()
             && !self.resources.short_of_memory(cx).iter().any(is_short)
     }
 

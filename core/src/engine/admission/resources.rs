@@ -11,7 +11,7 @@ use crate::codec::decode_value;
 use crate::engine::call::Call;
 use crate::engine::context::Context;
 use crate::engine::log::durability::Durability;
-use crate::engine::messages::{Effect, Pressure, Work};
+use crate::engine::messages::{DiskRoom, Effect, Pressure, Work};
 use crate::engine::quota::budget::Budget;
 use crate::engine::quota::gate::Gate;
 use crate::groups::Route;
@@ -19,6 +19,8 @@ use crate::id::GroupId;
 use crate::names::tracing;
 use crate::protocol::Refusal;
 use crate::protocol::host::Shortage;
+use crate::record::Header;
+use crate::thunk::administer::Administer;
 use crate::thunk::{Delete, DeleteRange, DeleteRanges, Operation, Operations, Resolve};
 use crate::time::Monotonic;
 use crate::transaction::{ThunkId, Transaction};
@@ -85,6 +87,16 @@ impl<C> Resources<C> {
     /// Whether the log or the versions have no disk space.
     pub(crate) fn is_full(&self) -> bool {
         self.is_log_full || self.reported.is_disk_full()
+    }
+
+    pub(crate) fn disk_room(&self) -> DiskRoom {
+        if self.is_full() {
+            DiskRoom::Full
+        } else if self.reported.is_disk_recovering() {
+            DiskRoom::Recovering
+        } else {
+            DiskRoom::Enough
+        }
     }
 
     pub(crate) fn on_log_full(&mut self) {
@@ -252,11 +264,14 @@ fn touches(cx: &Context, transaction: &Transaction, group: GroupId) -> bool {
 }
 
 fn only_deletes(transaction: &Transaction) -> bool {
-    let thunk = &transaction.thunk;
+    let call = Header::of(transaction).call;
+    let thunk = &call.thunk;
+    if *thunk == ThunkId::of::<Administer>() {
+        return matches!(decode_value(&call.arguments()), Ok(Administer::DeleteRows(_)));
+    }
     if *thunk == ThunkId::of::<Operations>() {
         let writes = |operation: &Operation| matches!(operation, Operation::Write(_));
-        return decode_value(&transaction.arguments)
-            .is_ok_and(|Operations { operations }| !operations.iter().any(writes));
+        return decode_value(&call.arguments()).is_ok_and(|Operations { operations }| !operations.iter().any(writes));
     }
     [
         ThunkId::of::<Delete>(),

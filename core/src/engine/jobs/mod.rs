@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use super::call::Answer;
 use super::context::{Context, id_from_seed};
-use super::messages::Work;
+use super::messages::{DiskRoom, Work};
 use crate::client::{NotSubmitted, admit, admit_dry_run, arguments};
 use crate::id::{GroupId, TransactionId};
 use crate::key::Value;
@@ -33,6 +33,9 @@ const STAND_IN_AFTER: Duration = Duration::from_secs(2);
 
 /// The pause after a round in which a run had no outcome, or had to yield.
 const PAUSE: Duration = Duration::from_millis(20);
+
+/// The pause after a round whose runs all had to wait for disk space.
+const PAUSE_FOR_SPACE: Duration = Duration::from_millis(100);
 
 /// The longest sleep before a job, since the time may step meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
@@ -212,7 +215,13 @@ impl Jobs {
 
     /// Submits what the last step has left, or begins a round if one is due. A group's round waits
     /// while `has_capacity` is false for it.
-    pub(crate) fn tend(&mut self, cx: &Context, now: Now, has_capacity: impl Fn(GroupId) -> bool) -> Vec<JobStep> {
+    pub(crate) fn tend(
+        &mut self,
+        cx: &Context,
+        now: Now,
+        room: DiskRoom,
+        has_capacity: impl Fn(GroupId) -> bool,
+    ) -> Vec<JobStep> {
         let time_ms = cx.root.time(now).unix_millis();
         let time = Hlc::from_unix_millis(time_ms);
         self.began = Some(self.began.map_or(time, |began| began.min(time)));
@@ -221,11 +230,15 @@ impl Jobs {
             self.throttle
                 .on_round_ended(evaluated, 2 * cx.root.standing_lead(), now.monotonic);
         }
+        let is_short_of_space = self.hold_back_for(room, now.monotonic);
         let is_throttled = self.submit_agenda(cx, time_ms, now.monotonic);
         self.tend_attempts(cx, time_ms);
         if is_throttled && self.open == 0 {
             // Another job may become due meanwhile.
             self.paused_until = self.throttle.resumes_at.min(now.monotonic.plus(PAUSE));
+        }
+        if is_short_of_space && self.open == 0 && !is_throttled {
+            self.paused_until = now.monotonic.plus(PAUSE_FOR_SPACE);
         }
         self.submit_failures(cx, time_ms, now.monotonic);
         self.wake_at = Monotonic::NEVER;
@@ -243,6 +256,22 @@ impl Jobs {
             }
         }
         std::mem::take(&mut self.steps)
+    }
+
+    /// Takes the runs off the agenda for which the disk has no room, and returns whether there were
+    /// any. They stay due.
+    fn hold_back_for(&mut self, room: DiskRoom, now: Monotonic) -> bool {
+        if room == DiskRoom::Enough {
+            self.throttle.on_enough_space();
+            return false;
+        }
+        let before = self.agenda.runs.len();
+        self.agenda.runs.retain(|(_, job)| match job {
+            Some(job) if room == DiskRoom::Full => job.name == DeleteLater::NAME,
+            Some(job) if job.name.starts_with(MAINTENANCE_PREFIX) => !self.throttle.waits_for_space(now),
+            _ => true,
+        });
+        self.agenda.runs.len() < before
     }
 
     /// Returns whether the throttle has held back a batch of maintenance.
@@ -499,6 +528,37 @@ mod tests {
     use super::*;
     use crate::thunk::job::JobId;
     use crate::time::at;
+
+    /// The jobs that are left of an agenda with one of each kind.
+    fn admitted(jobs: &mut Jobs, room: DiskRoom, second: u64) -> Vec<String> {
+        let due = at(1).hlc;
+        let run_of = |name: &str| {
+            let job = Job {
+                name: name.to_owned(),
+                version: 1,
+                arguments: Value::default(),
+                due,
+                period: None,
+                postponed: 0,
+            };
+            (Run { due, id: JobId(7) }, Some(job))
+        };
+        jobs.agenda.runs = ["remind", MAINTENANCE_PREFIX, DeleteLater::NAME].map(run_of).into();
+        let is_short = jobs.hold_back_for(room, Monotonic(second * 1_000_000));
+        assert_eq!(is_short, jobs.agenda.runs.len() < 3);
+        jobs.agenda.runs.drain(..).map(|(_, job)| job.unwrap().name).collect()
+    }
+
+    #[test]
+    fn a_full_disk_admits_only_deletions_and_a_recovering_one_delays_builds_for_a_while() {
+        let jobs = &mut Jobs::default();
+        assert_eq!(admitted(jobs, DiskRoom::Full, 0), [DeleteLater::NAME]);
+        assert_eq!(admitted(jobs, DiskRoom::Recovering, 1), ["remind", DeleteLater::NAME]);
+        assert_eq!(admitted(jobs, DiskRoom::Recovering, 100).len(), 2);
+        assert_eq!(admitted(jobs, DiskRoom::Recovering, 200).len(), 3);
+        assert_eq!(admitted(jobs, DiskRoom::Enough, 201).len(), 3);
+        assert_eq!(admitted(jobs, DiskRoom::Recovering, 202).len(), 2);
+    }
 
     #[test]
     fn a_skipped_run_is_left_to_the_next_round_even_if_its_submitter_has_survived() {

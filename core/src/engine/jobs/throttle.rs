@@ -1,5 +1,7 @@
 //! Paces the batches of index builds, migrations and deletions by the time that they take to
-//! evaluate, so that other transactions keep their share of the replicas.
+//! evaluate, so that other transactions keep their share of the replicas. Builds and migrations also
+//! wait while a low disk recovers, because each row that they write again leaves its old version
+//! on disk for as long as a snapshot may read it.
 
 use std::time::Duration;
 
@@ -18,6 +20,10 @@ const PAUSE_MAX: Duration = Duration::from_millis(250);
 /// idle.
 const IDLE_TRANSACTIONS_MAX: u64 = 8;
 
+/// Old versions stay for half a minute, and sweeping them takes some flushes. A disk that is still
+/// low after this long gets its garbage from other writers, and a build would wait for ever.
+const WAIT_FOR_SPACE_MAX: Duration = Duration::from_secs(120);
+
 /// The most batches of one round.
 const WINDOW_MAX: usize = 32;
 
@@ -34,6 +40,8 @@ pub(super) struct Throttle {
     /// How many transactions had been evaluated when the last batches ended.
     evaluated: u64,
     pub(super) resumes_at: Monotonic,
+    /// Since when builds and migrations have waited for disk space.
+    waiting_since: Option<Monotonic>,
 }
 
 impl Throttle {
@@ -42,6 +50,15 @@ impl Throttle {
         let is_due = now >= self.resumes_at;
         self.began = self.began.or(is_due.then_some(now));
         is_due
+    }
+
+    /// Whether a batch of a build or a migration still waits for a disk that is recovering.
+    pub(super) fn waits_for_space(&mut self, now: Monotonic) -> bool {
+        now.since(*self.waiting_since.get_or_insert(now)) < WAIT_FOR_SPACE_MAX
+    }
+
+    pub(super) fn on_enough_space(&mut self) {
+        self.waiting_since = None;
     }
 
     pub(super) fn is_in_round(&self) -> bool {

@@ -82,7 +82,8 @@ impl<C: Caller> Engine<C> {
     pub(super) fn tend_submissions(&mut self, step: &mut Step<'_, C>) {
         let (cx, now) = (&self.cx, step.now);
         let has_capacity = |group| self.admission.has_capacity(cx, &self.log, group, now);
-        for next in self.jobs.tend(cx, now, has_capacity) {
+        let room = self.admission.resources.disk_room();
+        for next in self.jobs.tend(cx, now, room, has_capacity) {
             match next {
                 JobStep::Submit(attempt, transaction) => self.submit(Waiting::Job(attempt), transaction),
                 JobStep::DryRun(attempt, at, transaction) => {

@@ -12,6 +12,7 @@ use crate::engine::messages::{Pressure, Report};
 use crate::engine::quota::budget::Budget;
 use crate::id::GroupId;
 use crate::replica::ReplicaState;
+use crate::store::Space;
 use crate::time::Hlc;
 
 /// How often the disk is asked for its free space between flushes, in timestamp time.
@@ -25,7 +26,7 @@ pub(super) struct Gauge {
     shown: Arc<Mutex<Pressure>>,
     pub(super) last: Pressure,
     ask_disk_at: Hlc,
-    told: [bool; 3],
+    told: [bool; 4],
     /// Whether the engine waits for a report now, and whether for one after the flush.
     is_asked: bool,
     is_flush_awaited: bool,
@@ -113,8 +114,9 @@ impl<S: ReplicaState> Worker<S> {
         let asks_disk = evaluated >= self.gauge.ask_disk_at;
         if asks_disk {
             // The groups share a disk, and flush one after the other.
-            let spaces = self.states().filter_map(|(_, state)| state.space());
-            found.space = spaces.max_by_key(|space| space.reserve());
+            let spaces = Vec::from_iter(self.states().filter_map(|(_, state)| state.space()));
+            found.expects_space = Space::is_about_to_grow(&spaces);
+            found.space = spaces.into_iter().max_by_key(|space| space.reserve());
             found.stored_bytes = self.states().map(|(_, state)| state.stored_bytes()).sum();
             found.flushed = self.replicas.values().map(Replica::flushed).min().unwrap_or_default();
             self.gauge.ask_disk_at = evaluated.plus(ASK_DISK_EVERY);

@@ -120,20 +120,37 @@ fn on_six_nodes(kit: Kit) -> Kit {
         0_i64 => Ok(()),
         sum => Err(format!("the accounts have {sum}")),
     };
-    kit.nodes(6)
-        .groups(3)
-        .fail_on_any_stall()
-        .at_end("no money is made", move |state, _| is_balanced(state))
-        .scenario(|scenario| {
-            scenario.world.groups.as_mut().unwrap().members = vec![vec![1, 2, 3], vec![4, 5, 6], vec![4, 2, 6]];
-            (scenario.world.client, scenario.workload.retry_wait_ms) = (ClientKind::Library, 100.0);
-            scenario.world.profile.active_tick_ms = Some(10.0);
-        })
+    in_three_groups(kit).at_end("no money is made", move |state, _| is_balanced(state))
+}
+
+fn in_three_groups(kit: Kit) -> Kit {
+    kit.nodes(6).groups(3).fail_on_any_stall().scenario(|scenario| {
+        scenario.world.groups.as_mut().unwrap().members = vec![vec![1, 2, 3], vec![4, 5, 6], vec![4, 2, 6]];
+        (scenario.world.client, scenario.workload.retry_wait_ms) = (ClientKind::Library, 100.0);
+        scenario.world.profile.active_tick_ms = Some(10.0);
+    })
 }
 
 #[test]
 fn thunks_without_declared_keys_join_chains_too() {
     let passed = run_once(&on_six_nodes(build(false)).clients(96).seconds(3), 1).unwrap();
+    assert!(passed.committed > 3 * 300, "{passed:?}");
+}
+
+/// Only reads the other tenant's receipts, which nobody writes.
+#[thunk]
+fn buy(tx: &mut Evaluation<'_>, tenant: u64, catalogue: u64) -> Result<(), Abort> {
+    let number = CASH.get(tx, tenant)?.unwrap_or(0);
+    let price = RECEIPTS.get(tx, (catalogue, 0))?.unwrap_or(1);
+    RECEIPTS.put(tx, (tenant, number as u64), &price)?;
+    CASH.put(tx, tenant, &(number + 1))
+}
+
+#[test]
+fn calls_whose_hot_keys_lie_in_one_group_stay_there_although_their_keys_depend_on_each_other() {
+    let kit = Kit::new().registered(CASH).registered(RECEIPTS);
+    let kit = kit.workload(|random| buy(random.below(TENANTS), TENANTS + random.below(100)));
+    let passed = run_once(&in_three_groups(kit).clients(96).seconds(3), 1).unwrap();
     assert!(passed.committed > 3 * 300, "{passed:?}");
 }
 

@@ -584,6 +584,8 @@ impl<C: Caller> Engine<C> {
                     let task = Task::from(task);
                     if let Task::Evaluate { batch, .. } = &task {
                         self.code.on_batch(batch, now);
+                    } else if let Task::Receive(_, given) = &task {
+                        self.admission.claiming.fetching.on_received(cx, given, now);
                     } else if let Task::ServeChunk { to, request, .. } = &task {
                         self.repair.retention.on_snapshot_asked((group, *to), request, now);
                     }

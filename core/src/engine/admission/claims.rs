@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::contention::Contention;
+use super::fetching::Fetching;
 use super::homes::is_by_id;
 use crate::engine::call::Answer;
 use crate::engine::context::Context;
@@ -35,6 +36,7 @@ pub(crate) struct Claiming {
     due: VecDeque<RequestId>,
     history: BTreeMap<ThunkId, MissHistory>,
     contention: Contention,
+    pub(crate) fetching: Fetching,
 }
 
 #[derive(Debug)]
@@ -191,7 +193,11 @@ impl Claiming {
         let call = self.calls.get_mut(&request).expect("a call that is due has not ended");
         let step = match call.tries_from.take() {
             Some(oldest) => ClaimStep::DryRun(oldest, call.for_dry_run(cx.level())),
-            None => ClaimStep::Submit(call.with_claims(cx, self.history.get_mut(&call.thunk), &mut self.contention)),
+            None => {
+                let may_chain = self.fetching.may_chain(&call.thunk, cx.root.last_step());
+                let contention = may_chain.then_some(&mut self.contention);
+                ClaimStep::Submit(call.with_claims(cx, self.history.get_mut(&call.thunk), contention))
+            }
         };
         Some((request, step))
     }
@@ -272,7 +278,7 @@ impl ClaimedCall {
         &mut self,
         cx: &Context,
         history: Option<&mut MissHistory>,
-        contention: &mut Contention,
+        contention: Option<&mut Contention>,
     ) -> Transaction {
         let (layout, claims) = (cx.host.layout(), &mut self.claims);
         if let Some(MissHistory { lessons, strays, .. }) = history {
@@ -291,7 +297,7 @@ impl ClaimedCall {
         let mut transaction = self.transaction.clone();
         // A fetch waits for all earlier writers, so a call that may need one gains nothing.
         let keys = claims.keys().filter(|_| self.was_tried && self.misses == 0);
-        let chain = keys.and_then(|keys| contention.runner(cx, keys));
+        let chain = keys.and_then(|keys| contention?.runner(cx, keys));
         layout.mark_claims(&mut transaction, claims, chain);
         transaction
     }

@@ -6,11 +6,13 @@
 
 use std::time::Duration;
 
+use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::engine::context::Context;
 use crate::groups::{GroupSet, Layout};
 use crate::id::GroupId;
+use crate::key::Key;
 use crate::thunk::Level;
 use crate::time::Monotonic;
 use crate::transaction::Footprint;
@@ -126,7 +128,8 @@ impl Contention {
         }
     }
 
-    /// Returns the groups of the call if it is hot.
+    /// If the call writes a hot key, returns the groups of all hot keys that it touches. Other keys
+    /// pass nothing on to the next call, so their groups are no reason to move it.
     fn count(&mut self, layout: &Layout, touched: &Footprint) -> Option<GroupSet> {
         let map = layout.map();
         let rows = touched.named().filter(|key| !key.is_system() && !map.is_shared(key));
@@ -134,16 +137,18 @@ impl Contention {
         if self.window >= self.contended_below && rows.clone().nth(1).is_none() {
             return None;
         }
-        let groups: GroupSet = rows.map(|key| map.owner(key)).collect();
-        let is_across = groups.len() > 1;
+        let is_across = rows.clone().map(|key| map.owner(key)).collect::<GroupSet>().len() > 1;
         if !is_across && self.window >= self.contended_below || touched.writes.iter().any(|key| !map.is_row(key)) {
             return None;
         }
+        // The records of a partition wait for each other, whichever rows they write.
+        let hash_of = |key: &Key| map.partition_of(key).unwrap_or_else(|| xxh3_64(key.as_bytes()));
+        let mut written = SmallVec::<[u64; 8]>::from_iter(touched.writes.iter().map(hash_of));
+        written.sort_unstable();
+        written.dedup();
         self.calls.turn_to(self.window).count(is_across);
         let (fronts, calls, mut is_hot) = (layout.fronts().len() as u32, self.calls.across(), false);
-        for key in &touched.writes {
-            // The records of a partition wait for each other, whichever rows they write.
-            let hash = map.partition_of(key).unwrap_or_else(|| xxh3_64(key.as_bytes()));
+        for hash in written {
             let Some(counter) = self.counter(hash, is_across) else {
                 continue;
             };
@@ -155,7 +160,14 @@ impl Contention {
                 self.contended_below = self.window + CONTENDED_WINDOWS;
             }
         }
-        (is_hot && self.window < self.contended_below).then_some(groups)
+        if !is_hot || self.window >= self.contended_below {
+            return None;
+        }
+        let hot = rows.filter(|key| {
+            self.counter(hash_of(key), false)
+                .is_some_and(|counter| counter.is_hot())
+        });
+        Some(hot.map(|key| map.owner(key)).collect())
     }
 
     /// The counter of a key. If it `may_take` one, it displaces a key that is not hot.
@@ -189,7 +201,6 @@ mod tests {
     use super::*;
     use crate::groups::GroupMap;
     use crate::id::NodeId;
-    use crate::key::Key;
 
     fn layout() -> Layout {
         let nodes = Vec::from_iter((1..=6).map(NodeId::new));
@@ -219,6 +230,23 @@ mod tests {
         assert!(!is_hot(300, &call([(1, 2), (2, 2)])), "these keys are cold");
         assert_eq!((0..20).position(|_| !is_hot(300, &within)), Some(18));
         assert!((0..5).all(|_| !is_hot(900, &across)), "the contention is over");
+    }
+
+    #[test]
+    fn only_the_groups_of_hot_keys_are_connected() {
+        let (mut contention, layout) = (Contention::default(), layout());
+        let mut groups = |call: &Footprint| {
+            let groups = contention.count(&layout, call).unwrap_or_default();
+            Vec::from_iter(groups.iter().map(GroupId::number))
+        };
+        let read = |group, number| call([(group, number)]).writes;
+        for fresh in 10..20 {
+            groups(&call([(2, 0), (1, fresh)]));
+            groups(&call([(3, 0)]).read_all(read(1, 0)));
+        }
+        assert_eq!(groups(&call([(2, 0), (1, 20)])), [2]);
+        assert_eq!(groups(&call([(3, 0)]).read_all(read(1, 0))), [3]);
+        assert_eq!(groups(&call([(3, 0)]).read_all(read(2, 0))), [2, 3]);
     }
 
     #[test]

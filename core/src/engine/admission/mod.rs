@@ -4,6 +4,7 @@
 mod checks;
 pub(crate) mod claims;
 mod contention;
+mod fetching;
 pub(crate) mod homes;
 pub(crate) mod relay;
 pub(crate) mod resources;

@@ -112,7 +112,8 @@ impl Gaps {
     }
 
     /// The same, where `take_stretch` may move further entries straight into the result, up to the
-    /// end of a portion or the next deletion. It returns their bytes, and need not skip expired rows.
+    /// end of a portion or the next deletion. It returns their bytes, and need not skip expired
+    /// rows.
     pub(super) fn scan_in_stretches<I: Iterator<Item = Result<Slot, E>>, E>(
         &self,
         sought: Sought<'_>,

@@ -91,3 +91,72 @@ impl View for Live<'_> {
         Some(self.stored)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+    use crate::codec::expiring;
+    use crate::time::at;
+
+    /// Rows of which it skips the expired ones if it may, and how many it has handed out.
+    struct Stored {
+        rows: Vec<(Key, Versioned)>,
+        handed_out: Cell<usize>,
+    }
+
+    impl View for Stored {
+        fn get(&self, _: &Key) -> Option<Versioned> {
+            None
+        }
+
+        fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
+            self.scan_skipping(range, portion, direction, None)
+        }
+
+        fn scan_skipping(
+            &self,
+            range: &KeyRange,
+            portion: Portion,
+            _: Direction,
+            expired_at: Option<Hlc>,
+        ) -> Vec<(Key, Versioned)> {
+            let is_shown = |(key, found): &&(Key, Versioned)| {
+                range.contains(key) && expired_at.is_none_or(|now| !is_expired_row(key, &found.value, now))
+            };
+            let found = portion.of(self.rows.iter().filter(is_shown).cloned());
+            self.handed_out.update(|count| count + found.len());
+            found
+        }
+    }
+
+    #[test]
+    fn a_scan_that_meets_an_expired_row_lets_the_store_skip_the_others() {
+        let now = Hlc::from_bits(10);
+        let row = |number: u16| {
+            let expiry = if number % 2_000 == 1_999 { now.next() } else { now };
+            let found = Versioned {
+                timestamp: at(1),
+                value: expiring(&[], expiry),
+            };
+            (Key::new(format!("t\0{number:04}")), found)
+        };
+        let stored = Stored {
+            rows: (0..6_000).map(row).collect(),
+            handed_out: Cell::new(0),
+        };
+        let live = Live {
+            stored: &stored,
+            now,
+            rules: Rules::Level6,
+        };
+        let found = live.scan(
+            &KeyRange::from(Key::default()),
+            Portion::of_entries(2),
+            Direction::Forward,
+        );
+        assert_eq!(found, [row(1_999), row(3_999)]);
+        assert_eq!(stored.handed_out.get(), 2 + 3);
+    }
+}

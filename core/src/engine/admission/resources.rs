@@ -281,3 +281,36 @@ fn only_deletes(transaction: &Transaction) -> bool {
     .contains(thunk)
         || Resolve::is(thunk)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::arguments;
+    use crate::id::TransactionId;
+    use crate::thunk::{Keys, Put, Thunk, Wrapped};
+    use crate::transaction::Footprint;
+
+    /// Whether a full disk admits this thunk, bare and as an open transaction.
+    fn is_admitted<T: Thunk>(thunk: &T) -> [bool; 2] {
+        let bare = Transaction {
+            id: TransactionId::from_u128(1),
+            thunk: ThunkId::of::<T>(),
+            arguments: arguments(thunk).unwrap(),
+            footprint: Footprint::new(),
+        };
+        let open = Transaction {
+            thunk: Wrapped::id(),
+            arguments: Wrapped::new(bare.thunk.clone(), bare.arguments.clone(), Keys::Open).encode(),
+            ..bare.clone()
+        };
+        [&bare, &open].map(only_deletes)
+    }
+
+    #[test]
+    fn a_full_disk_admits_the_deletion_of_rows_but_no_other_administration() {
+        assert_eq!(is_admitted(&Administer::DeleteRows(vec!["row".into()])), [true; 2]);
+        assert_eq!(is_admitted(&Delete { keys: Vec::new() }), [true; 2]);
+        assert_eq!(is_admitted(&Administer::Load(Vec::new())), [false; 2]);
+        assert_eq!(is_admitted(&Put { entries: Vec::new() }), [false; 2]);
+    }
+}

@@ -1,7 +1,7 @@
 //! Paces the batches of index builds, migrations and deletions by the time that they take to
-//! evaluate, so that other transactions keep their share of the replicas. Builds and migrations also
-//! wait while a low disk recovers, because each row that they write again leaves its old version
-//! on disk for as long as a snapshot may read it.
+//! evaluate, so that other transactions keep their share of the replicas. Builds and migrations
+//! also wait while a low disk recovers, because each row that they write again leaves its old
+//! version on disk for as long as a snapshot may read it.
 
 use std::time::Duration;
 

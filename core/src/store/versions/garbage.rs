@@ -40,8 +40,8 @@ struct Sample {
 
 impl Garbage {
     /// Brings the samples up to date with these runs, the newest first. It draws none from a run
-    /// that `is_changing`. Rows do not count as garbage if their file is damaged, since it cannot be
-    /// swept, or if only a damaged block could show that they are.
+    /// that `is_changing`. Rows do not count as garbage if their file is damaged, since it cannot
+    /// be swept, or if only a damaged block could show that they are.
     pub(super) fn survey(
         &mut self,
         runs: &[Arc<Run>],

@@ -36,7 +36,8 @@ pub(super) struct Store {
     pub(super) patched_from: AtomicU64,
     /// Whether a run may be more than one plain file, which 0.3.0 cannot read.
     pub(super) may_divide: Arc<AtomicBool>,
-    /// Whether blocks may be compressed. The directory of a group has no identity that could say so.
+    /// Whether blocks may be compressed. The directory of a group has no identity that could say
+    /// so.
     pub(super) may_compress: Arc<AtomicBool>,
     /// Set by tests and simulators.
     pub(super) geometry: OnceLock<Geometry>,

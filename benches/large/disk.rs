@@ -8,12 +8,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
+use crate::embedded::syscall;
+
 pub(crate) static IS_CLOUD: AtomicBool = AtomicBool::new(false);
 pub(crate) static COLD: AtomicU64 = AtomicU64::new(0);
 pub(crate) static WRITTEN: AtomicU64 = AtomicU64::new(0);
-unsafe extern "C" {
-    pub(crate) fn syscall(number: i64, ...) -> i64;
-}
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn pread64(file: c_int, to: *mut u8, bytes: u64, at: u64) -> i64 {

@@ -13,64 +13,40 @@
 )]
 
 mod disk;
+#[path = "../embedded/mod.rs"]
+mod embedded;
 mod ours;
 mod sqlite;
 mod workload;
 
-use std::path::Path;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use disk::{COLD, IS_CLOUD, WRITTEN, syscall};
-use ours::{REFUSED, ours};
+use disk::{COLD, IS_CLOUD, WRITTEN};
+use embedded::{REFUSED, bytes_in, noted, percentiles_ms, processor_us, resident_mib};
+use ours::ours;
 use sqlite::{Sqlite, sqlite};
 use workload::{BATCH, Call, IS_SKEWED, ROWS, Step};
 
 static DISK_PEAK: AtomicU64 = AtomicU64::new(0);
-fn bytes_in(path: &Path) -> u64 {
-    match std::fs::read_dir(path) {
-        Ok(entries) => entries.flatten().map(|entry| bytes_in(&entry.path())).sum(),
-        Err(_) => path.metadata().map_or(0, |file| file.len()),
-    }
-}
-fn noted(file: &str, label: &str) -> u64 {
-    std::fs::read_to_string(file)
-        .unwrap()
-        .split_once(label)
-        .unwrap()
-        .1
-        .split_whitespace()
-        .next()
-        .unwrap()
-        .parse()
-        .unwrap()
-}
 fn counts() -> (Instant, [u64; 4]) {
-    let mut used = [0_u64; 2];
-    const CLOCK_GETTIME: i64 = 228;
-    const PROCESS_TIME: i64 = 2;
-    unsafe { syscall(CLOCK_GETTIME, PROCESS_TIME, &mut used) };
     (
         Instant::now(),
         [
-            used[0] * 1_000_000 + used[1] / 1000,
+            processor_us(),
             COLD.load(Relaxed),
             noted("/proc/self/io", "read_bytes:"),
             WRITTEN.load(Relaxed),
         ],
     )
 }
-fn show(name: &str, folder: &str, (began, before): (Instant, [u64; 4]), mut times: Vec<Duration>, rows_a_call: u64) {
+fn show(name: &str, folder: &str, (began, before): (Instant, [u64; 4]), times: Vec<Duration>, rows_a_call: u64) {
     let ((now, after), done) = (counts(), (times.len() as u64 * rows_a_call) as f64);
     let [cpu, cold, read, written] = std::array::from_fn(|at| (after[at] - before[at]) as f64 / done);
-    times.sort();
-    let [p50, p99, max] =
-        [0.5, 0.99, 1.0].map(|part| times[((times.len() - 1) as f64 * part) as usize].as_secs_f64() * 1e3);
-    let ([rss, rss_peak], disk) = (
-        ["VmRSS:", "VmHWM:"].map(|label| noted("/proc/self/status", label) >> 10),
-        bytes_in(folder.as_ref()),
-    );
+    let [p50, p99, max] = percentiles_ms(times);
+    let [rss, rss_peak] = resident_mib();
+    let disk = bytes_in(folder.as_ref(), |_| true);
     println!(
         "{name:31} rate={:.0} ms={p50:.2}/{p99:.1}/{max:.0} cpu_us={cpu:.1} cold={cold:.2} read={read:.0} written={written:.0} rss_mib={rss}/{rss_peak} disk_mib={}/{} refused={}",
         done / (now - began).as_secs_f64(),
@@ -89,7 +65,7 @@ async fn main() {
     ROWS.store(rows.parse::<u64>().unwrap().next_multiple_of(2000), Relaxed);
     std::thread::spawn(move || {
         loop {
-            DISK_PEAK.fetch_max(bytes_in(folder.as_ref()), Relaxed);
+            DISK_PEAK.fetch_max(bytes_in(folder.as_ref(), |_| true), Relaxed);
             std::thread::sleep(Duration::from_millis(500))
         }
     });

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use plimsoll::prelude::*;
 
-use crate::workload::{BATCH, Call, Document, ROWS, Step, document, draw, owner, setting};
+use crate::embedded::{commit, setting};
+use crate::workload::{BATCH, Call, Document, ROWS, Step, document, draw, owner};
 
 #[thunk]
 fn add(tx: &mut Evaluation<'_>, rows: &[Document]) -> Result<(), Abort> {
@@ -46,16 +47,6 @@ pub(crate) async fn open(folder: &str) -> Plimsoll {
         .unwrap();
     db.table_ready("documents").await.unwrap();
     db
-}
-
-pub(crate) static REFUSED: AtomicU64 = AtomicU64::new(0);
-/// Repeats a transaction that is refused for overload, and counts that.
-async fn commit(db: &Plimsoll, thunk: &impl plimsoll::thunk::Thunk) {
-    while let Some(error) = db.submit(thunk).await.err() {
-        assert!(format!("{error:?}").starts_with("Refused(Overloaded"), "{error}");
-        REFUSED.fetch_add(1, Relaxed);
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
 }
 
 /// Returns how long each call took.

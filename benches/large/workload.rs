@@ -7,9 +7,8 @@ use std::time::Duration;
 use plimsoll::prelude::*;
 use serde::{Deserialize, Serialize};
 
-pub(crate) fn setting(name: &str, or: u64) -> u64 {
-    std::env::var(name).map_or(or, |text| text.parse().expect(name))
-}
+use crate::embedded::{mixed, setting};
+
 pub(crate) const BATCH: u64 = 500;
 pub(crate) static ROWS: AtomicU64 = AtomicU64::new(0);
 pub(crate) static IS_SKEWED: AtomicBool = AtomicBool::new(false);
@@ -42,11 +41,6 @@ pub(crate) enum Call {
 
 pub(crate) fn owner(id: u64) -> u64 {
     id / 2000 * 50 + id % 50
-}
-fn mixed(number: u64) -> u64 {
-    let one = number.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    let two = (one ^ one >> 32).wrapping_mul(0xd6e8_feb8_6659_fd93);
-    two ^ two >> 32
 }
 pub(crate) fn document(id: u64) -> Document {
     static WORDS: std::sync::LazyLock<u64> = std::sync::LazyLock::new(|| setting("TEXT_BYTES", 904) / 8);

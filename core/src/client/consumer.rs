@@ -3,6 +3,8 @@
 //! A shell calls [`Consumer::look`], and then does what each [`Step`] says. After a failure it
 //! begins again with `look`. All that must last is the mark, so any node can serve the next batch.
 
+pub(crate) mod lag;
+
 use std::time::Duration;
 
 use crate::executor::Answer;

@@ -2,6 +2,7 @@
 
 use serde::de::DeserializeOwned;
 
+pub use crate::client::consumer::lag::{FeedLag, lags};
 pub use crate::client::consumer::{Consumer, RawBatch, Step};
 use crate::feed::keys;
 pub use crate::feed::keys::table_of_key;

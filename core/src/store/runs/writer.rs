@@ -302,7 +302,11 @@ impl FileWriter {
             let place = (self.entry.number, self.first_block + self.index.lengths.len());
             cache.insert(place, Block::built(cache.buffer(block.len()), block, rows));
         }
-        if self.may_compress && codec::table_in(cut(&self.last).0).is_some() {
+        // The contributions of a bulk write copy its rows, and would outweigh them. Small ones are
+        // deleted too soon to be worth the effort.
+        let last = cut(&self.last).0;
+        let copies_rows = last.starts_with(TRANSIENT_PREFIX) && block.len() >= 2 * BLOCK_BYTES;
+        if self.may_compress && (copies_rows || codec::table_in(last).is_some()) {
             compression::compress(&mut self.buffer, start);
         }
         let block = &self.buffer[start..];

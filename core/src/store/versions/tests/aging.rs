@@ -185,6 +185,11 @@ fn a_directory_without_an_identity_is_compressed_once_that_is_allowed() {
     store.write(1..2, 0..100, Some(ROW_BYTES));
     assert!(store.disk.take().written_bytes < 20 * ROW_BYTES);
     assert_eq!(store.count(1).unwrap(), 100);
+
+    let contribution = Key::new([crate::key::TRANSIENT_PREFIX, b"1"].concat());
+    let rows = Value::new(vec![7; 100 * ROW_BYTES as usize]);
+    store.change(|versions, at| versions.put(contribution, at, Some(rows)));
+    assert!(store.disk.take().written_bytes < 40 * ROW_BYTES);
 }
 
 #[test]

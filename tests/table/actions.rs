@@ -19,6 +19,7 @@ also_with_groups!(
     aborted_cancelled_and_future_actions_do_not_run,
     the_first_success_wins_and_an_outdated_failure_is_ignored,
     a_result_outlasts_an_abort_of_then,
+    an_action_whose_then_refuses_an_unknown_outcome_is_kept_for_a_retry,
     no_action_is_leased_during_an_import,
 );
 
@@ -267,6 +268,40 @@ async fn a_result_outlasts_an_abort_of_then() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_action_whose_then_refuses_an_unknown_outcome_is_kept_for_a_retry() {
+    let database = open().await;
+    database.submit(&CLOSED.putting((), &true).unwrap()).await.unwrap();
+    let (calls, id) = (work(&database), enqueue(&database, "down").await);
+    let is_refused = async || all(&database, FAILURES).await.len() == 1;
+    until("`then` refuses", is_refused).await;
+    assert_eq!(pending(&database, id).await.due, None);
+    let jobs = vec![all(&database, FAILURES).await[0].0];
+    assert_eq!(
+        database.submit(&Administer::Retry(jobs.clone())).await.unwrap().output,
+        1
+    );
+    until("`then` refuses again", is_refused).await;
+    assert_eq!(*calls.lock().unwrap(), vec![("down".to_owned(), id.to_string()); 6]);
+
+    database.submit(&Administer::Cancel(jobs)).await.unwrap();
+    assert_eq!(all(&database, FAILURES).await, []);
+    let left = database.scan(KeyRange::prefix("~plimsoll.actions".into()), 9).await;
+    assert_eq!(left.unwrap(), []);
+    database.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_counts_the_actions_that_the_program_cannot_run() {
+    let database = open().await;
+    for how in ["express", "express", "unset"] {
+        enqueue(&database, how).await;
+    }
+    let plan = database.deploy_plan().await.unwrap();
+    assert_eq!(plan.stranded, ["actions deliver stay queued: 2"]);
+    database.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_argument_that_the_worker_lacks_makes_the_action_wait_unless_it_is_unset() {
     let database = open().await;
     let (calls, express) = (work(&database), enqueue(&database, "express").await);
@@ -337,7 +372,8 @@ async fn no_action_is_leased_during_an_import() {
 #[action(timeout = "1h")]
 async fn linger(run: Run<'_, Arc<tokio::sync::Notify>>) -> Result<(), ActionError> {
     run.state().notify_one();
-    std::future::pending().await
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    Ok(())
 }
 
 #[thunk]
@@ -346,7 +382,7 @@ fn start_lingering(tx: &mut Evaluation<'_>) -> Result<ActionId, Abort> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_returns_when_its_handle_is_shut_down_whether_remote_or_not_and_idle_or_full() {
+async fn a_worker_reports_and_returns_when_its_handle_is_shut_down_whether_remote_or_not_and_idle_or_full() {
     let cluster = Cluster::new("worker-shutdown", 3);
     let open = |node| {
         let builder = cluster.node(node, cluster.credentials(Some(node))).deadline(PATIENCE);
@@ -367,6 +403,7 @@ async fn a_worker_returns_when_its_handle_is_shut_down_whether_remote_or_not_and
         database.clone().shutdown().await;
         let ended = tokio::time::timeout(PATIENCE, worker).await;
         assert_eq!(ended.expect("the worker returns").unwrap(), Ok(()));
+        assert_eq!(all(&nodes[1], ACTIONS).await, []);
         let read = database.read(STRICT, Query::default()).await;
         assert_eq!(read, Err(ReadError::Unavailable(Unavailable::Stopped)));
         let submitted = database.submit(&start_lingering()).await;

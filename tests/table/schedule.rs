@@ -150,6 +150,27 @@ async fn a_job_that_aborts_or_panics_has_no_effect_and_is_listed_until_it_is_can
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_retry_forgets_the_failure_that_pauses_a_job() {
+    let database = open().await;
+    let (_, jobs) = database.submit(&plan([13], SOON, false)).await.unwrap().output;
+    until("it fails", async || !all(&database, FAILURES).await.is_empty()).await;
+    let (job, mut failure) = all(&database, FAILURES).await.remove(0);
+    failure.error = "skipped; the job is paused while build 7 is active".into();
+    (failure.will_retry, failure.count) = (true, 100);
+    let paused = (FAILURES.key(job), Some(plimsoll::encode_value(&failure).unwrap()));
+    database.submit(&Administer::Load(vec![paused])).await.unwrap();
+    assert_eq!(database.submit(&Administer::Retry(jobs)).await.unwrap().output, 1);
+    let has_run_anew = async || {
+        all(&database, FAILURES)
+            .await
+            .first()
+            .is_some_and(|(_, one)| one.count == 1)
+    };
+    until("it has run again", has_run_anew).await;
+    database.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_recurring_job_keeps_its_time_outlives_failures_and_can_end_itself() {
     let database = open().await;
     let job = database.submit(&repeat(1, HOUR)).await.unwrap().output;

@@ -87,7 +87,7 @@ fn enqueue<A: Action>(action: &A, tx: &mut Evaluation<'_>, at: Hlc, key: Option<
     };
     tx.check_actions("enqueues an action")?;
     let action = pending(A::NAME, encode(action), at.max(tx.now().hlc))?;
-    tx.add_action(&action, key)
+    tx.add_action(&action, key, A::THEN.is_some())
 }
 
 /// An action that has had no attempt. A time in the past would look like a worker that is late.
@@ -155,6 +155,10 @@ pub enum ActionError {
     Retry(String),
     /// No attempt will succeed, as when a card is declined. The action ends as [`Failed::Refused`].
     Fail(String),
+    /// Like [`Retry`](Self::Retry), but the next attempt follows after this pause in place of the
+    /// backoff, as when the other service has answered with `Retry-After`. The pause is cut to a
+    /// day, and up to a quarter is added.
+    RetryAfter(Duration, String),
 }
 
 impl<E: Into<Box<dyn Error>>> From<E> for ActionError {
@@ -167,7 +171,7 @@ impl<E: Into<Box<dyn Error>>> From<E> for ActionError {
 
 impl fmt::Display for ActionError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::Retry(text) | Self::Fail(text)) = self;
+        let (Self::Retry(text) | Self::Fail(text) | Self::RetryAfter(_, text)) = self;
         f.write_str(text)
     }
 }

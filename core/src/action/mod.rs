@@ -3,6 +3,7 @@
 //! An [`Action`] is an async function that a thunk enqueues. A worker runs it at least once under a
 //! stable key, and its result is committed once. `guide::actions` has an example.
 
+pub(crate) mod attempt;
 mod definition;
 pub(crate) mod steps;
 

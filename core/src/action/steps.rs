@@ -13,113 +13,99 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-use super::definition::{Action, ActionError, Failed, Run, encode};
+use super::attempt::{AttemptEnd, Lease, Report};
+use super::definition::{Action, Failed};
 use crate::codec::call::decode_output;
 use crate::codec::decode_strictly;
 use crate::groups::Layout;
 use crate::key::Value;
-use crate::limits::{ACTION_ERROR_BYTES_MAX, ACTIONS_IN_LEASE_MAX, OUTPUT_BYTES_MAX};
-use crate::thunk::action_queue::{ActionId, Pending};
+use crate::limits::{ACTIONS_IN_LEASE_MAX, EVALUATION_COST_MAX, OUTPUT_BYTES_MAX};
+use crate::thunk::action_queue::{ActionId, Pending, loss_of};
+use crate::thunk::action_tally::Tally;
 use crate::thunk::{Evaluation, Partitions, Registry, RegistryError, Restoring, Thunk, job};
 use crate::transaction::{Abort, ThunkId};
 
-/// A lease outlasts the timeout by this much, so that the worker can receive it and report.
+/// A full lease outlasts the timeout by this much, so that the worker can receive it and report.
 const LEASE_MARGIN: Duration = Duration::from_secs(5);
+/// How long a short lease lasts, from its grant or its last renewal.
+pub(crate) const SHORT_LEASE: Duration = Duration::from_secs(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(600);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(86_400);
+/// The bytes of arguments that one transaction leases or renews.
+pub(crate) const LEASED_BYTES_MAX: usize = OUTPUT_BYTES_MAX / 2;
+/// The bytes of arguments that a lease reads of actions which other workers have taken.
+const PASSED_BYTES_MAX: usize = EVALUATION_COST_MAX as usize / 4;
 
-/// What a worker submits. This type and those within it are logged by position, so they can only
-/// get further variants at the end.
+/// What a worker submits. It is logged by position, so it can only get further variants at the end.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Step {
-    /// Begins an attempt at each of these actions that is due.
+    /// Begins an attempt at each of these actions that is due, with a full lease.
     Lease(Vec<ActionId>),
     /// Ends an attempt, and calls `then` if that ends the action.
     Finish(Report),
     /// The same, but `then` becomes a job. This keeps the result when `then` has aborted.
     Defer(Report),
+    /// Begins attempts at the first `count` candidates that are due, with short leases. This and the
+    /// following steps need level 6.
+    Take {
+        /// They lie in one group. A scan of the queue would involve all groups.
+        candidates: Vec<ActionId>,
+        /// How many the worker has room for.
+        count: u32,
+    },
+    /// Extends the leases with these numbers, unless others have replaced them.
+    Renew(Vec<(ActionId, u32)>),
+    /// Ends an attempt, and counts it.
+    End {
+        /// How it has ended.
+        report: Report,
+        /// How long it has run.
+        took: Duration,
+        /// The pause before the next attempt, in place of the backoff.
+        retry_after: Option<Duration>,
+        /// How `then` gets the result.
+        delivery: Delivery,
+    },
 }
 
-/// An attempt that a worker is to make.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Lease {
-    /// The action.
-    pub id: ActionId,
-    number: u32,
-    attempt: u32,
-    arguments: Value,
-    /// That of the build which has granted the lease.
-    pub timeout: Duration,
-}
+impl Step {
+    /// A step whose dry run succeeds only from level 6 on. It must not be submitted before that,
+    /// because members of 0.4.0 cannot read it.
+    pub fn probe() -> Self {
+        Self::Renew(Vec::new())
+    }
 
-/// How an attempt has ended.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Report {
-    id: ActionId,
-    lease: u32,
-    end: AttemptEnd,
-}
+    /// Whether it begins attempts.
+    pub fn is_lease(&self) -> bool {
+        matches!(self, Self::Lease(_) | Self::Take { .. })
+    }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
-enum AttemptEnd {
-    Output(Value),
-    Retry(String),
-    Failed(Failed),
-    /// The action waits for a build that can read it, and the attempt does not count.
-    Unreadable(String),
-}
+    fn needs_level_6(&self) -> bool {
+        matches!(self, Self::Take { .. } | Self::Renew(_) | Self::End { .. })
+    }
 
-impl Lease {
-    /// The arguments and the context of the attempt. Like a call, an action must not run without an
-    /// argument that a later build has set.
-    ///
-    /// # Errors
-    ///
-    /// The report to submit if this build cannot read the arguments.
-    pub fn begin<'a, A: Action, S>(&self, state: &'a S) -> Result<(A, Run<'a, S>), Report> {
-        let (key, attempt) = (self.id.to_string(), self.attempt);
-        match decode_strictly(&self.arguments) {
-            Ok(action) => Ok((action, Run { state, key, attempt })),
-            Err(error) => {
-                let text = format!("the worker's build cannot read the arguments: {error}");
-                Err(self.ended(AttemptEnd::Unreadable(shortened(text))))
+    fn partitions(&self) -> Partitions {
+        let ids = match self {
+            Self::Lease(ids) => ids.clone(),
+            Self::Take { candidates, .. } => {
+                let by_shard = BTreeMap::from_iter(candidates.iter().map(|id| (job::placed_by(&id.row_key()), *id)));
+                by_shard.into_values().collect()
             }
-        }
-    }
-
-    /// The report on what the attempt has returned.
-    pub fn report<A: Action>(&self, result: Result<A::Output, ActionError>) -> Report {
-        self.ended(match result.map(|output| encode(&output)) {
-            Ok(Ok(output)) => AttemptEnd::Output(output),
-            Ok(Err(error)) => {
-                let text = format!("the output cannot be stored: {error}");
-                AttemptEnd::Failed(Failed::Unknown(shortened(text)))
-            }
-            Err(ActionError::Retry(text)) => AttemptEnd::Retry(shortened(text)),
-            Err(ActionError::Fail(text)) => AttemptEnd::Failed(Failed::Refused(shortened(text))),
-        })
-    }
-
-    fn ended(&self, end: AttemptEnd) -> Report {
-        let (id, lease) = (self.id, self.number);
-        Report { id, lease, end }
+            Self::Renew(leases) => leases.iter().map(|(id, _)| *id).collect(),
+            Self::Finish(report) | Self::Defer(report) | Self::End { report, .. } => vec![report.id],
+        };
+        let shards = ids.iter().filter_map(|id| job::placed_by(&id.row_key()));
+        Partitions(shards.map(|shard| xxh3_64(shard.as_bytes())).collect())
     }
 }
 
-impl Report {
-    /// Why the attempt has no output.
-    pub fn error(&self) -> Option<&str> {
-        match &self.end {
-            AttemptEnd::Output(_) => None,
-            AttemptEnd::Retry(text)
-            | AttemptEnd::Unreadable(text)
-            | AttemptEnd::Failed(Failed::Refused(text) | Failed::Unknown(text)) => Some(text),
-        }
-    }
-}
-
-fn shortened(mut text: String) -> String {
-    text.truncate(text.floor_char_boundary(ACTION_ERROR_BYTES_MAX));
-    text
+/// How `then` gets a result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Delivery {
+    /// In the transaction that ends the attempt.
+    Call,
+    /// In a job, which holds the result for as long as `then` aborts.
+    Job,
 }
 
 /// Divides actions by their groups, so that no lease spans two.
@@ -151,126 +137,259 @@ impl<A: Action> Thunk for StepOf<A> {
     type Output = Vec<Lease>;
 
     fn named_partitions(&self) -> Partitions {
-        let ids = match &self.0 {
-            Step::Lease(ids) => &ids[..],
-            Step::Finish(report) | Step::Defer(report) => std::slice::from_ref(&report.id),
-        };
-        let shards = ids.iter().filter_map(|id| job::placed_by(&id.row_key()));
-        Partitions(shards.map(|shard| xxh3_64(shard.as_bytes())).collect())
+        self.0.partitions()
     }
 
     fn evaluate(&self, tx: &mut Evaluation<'_>) -> Result<Vec<Lease>, Abort> {
+        Terms::of::<A>().evaluate(tx, &self.0)
+    }
+}
+
+/// What the steps and the workers need of an action, without its type.
+#[derive(Clone, Copy, Debug)]
+pub struct Terms {
+    pub(crate) name: &'static str,
+    pub(crate) attempts: u32,
+    timeout: Duration,
+    backoff: Duration,
+    conclude: fn(&mut Evaluation<'_>, Ending<'_>) -> Result<(), Abort>,
+}
+
+/// An action that has its result.
+struct Ending<'a> {
+    id: ActionId,
+    action: Pending,
+    result: Result<&'a Value, Failed>,
+    delivery: Delivery,
+}
+
+impl Terms {
+    /// Those of this action.
+    pub fn of<A: Action>() -> Self {
+        Self {
+            name: A::NAME,
+            attempts: A::ATTEMPTS,
+            timeout: A::TIMEOUT,
+            backoff: A::BACKOFF,
+            conclude: conclude::<A>,
+        }
+    }
+
+    /// The name of the action.
+    pub fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn evaluate(&self, tx: &mut Evaluation<'_>, step: &Step) -> Result<Vec<Lease>, Abort> {
         tx.check_actions("works on an action")?;
-        match &self.0 {
-            Step::Lease(ids) => return lease::<A>(tx, ids),
-            Step::Finish(report) => finish::<A>(tx, report, Delivery::Call)?,
-            Step::Defer(report) => finish::<A>(tx, report, Delivery::Job)?,
+        if step.needs_level_6() && !tx.has_short_leases() {
+            return Err(Abort::Malformed("short leases need level 6".to_owned()));
+        }
+        match step {
+            Step::Lease(ids) => {
+                let ids = &ids[..ids.len().min(ACTIONS_IN_LEASE_MAX)];
+                return self.lease(tx, ids, ids.len(), Duration::MAX);
+            }
+            Step::Take { candidates, count } => {
+                return self.lease(tx, candidates, ACTIONS_IN_LEASE_MAX.min(*count as usize), SHORT_LEASE);
+            }
+            Step::Renew(leases) => leases
+                .iter()
+                .try_for_each(|(id, number)| self.renew(tx, *id, *number))?,
+            Step::Finish(report) => self.finish(tx, report, None, Delivery::Call)?,
+            Step::Defer(report) => self.finish(tx, report, None, Delivery::Job)?,
+            Step::End {
+                report,
+                took,
+                retry_after,
+                delivery,
+            } => {
+                self.count(tx, report, *took)?;
+                self.finish(tx, report, *retry_after, *delivery)?;
+            }
         }
         Ok(Vec::new())
     }
-}
 
-/// How `then` gets a result.
-#[derive(Clone, Copy)]
-enum Delivery {
-    Call,
-    Job,
-}
-
-fn load<A: Action>(tx: &mut Evaluation<'_>, id: ActionId) -> Result<Option<Pending>, Abort> {
-    Ok(tx.action(id)?.filter(|action| action.name == A::NAME))
-}
-
-fn lease<A: Action>(tx: &mut Evaluation<'_>, ids: &[ActionId]) -> Result<Vec<Lease>, Abort> {
-    // Like jobs, actions must not meet rows that are only partly there.
-    if tx.catalog(&Restoring::UNFINISHED.into()).is_some() {
-        return Err(Abort::Refused(
-            "actions wait until the restore or import has finished".to_owned(),
-        ));
+    fn load(&self, tx: &mut Evaluation<'_>, id: ActionId) -> Result<Option<Pending>, Abort> {
+        Ok(tx.action(id)?.filter(|action| action.name == self.name))
     }
-    let (now, mut leases, mut bytes) = (tx.now().hlc, Vec::new(), 0);
-    for &id in ids.iter().take(ACTIONS_IN_LEASE_MAX) {
-        let is_due = |action: &Pending| action.due.is_some_and(|due| due <= now);
-        let Some(mut action) = load::<A>(tx, id)?.filter(is_due) else {
-            continue;
+
+    /// Leases at most `count` of the candidates, for at most `longest`.
+    fn lease(
+        &self,
+        tx: &mut Evaluation<'_>,
+        candidates: &[ActionId],
+        count: usize,
+        longest: Duration,
+    ) -> Result<Vec<Lease>, Abort> {
+        // Like jobs, actions must not meet rows that are only partly there.
+        if tx.catalog(&Restoring::UNFINISHED.into()).is_some() {
+            return Err(Abort::Refused(
+                "actions wait until the restore or import has finished".to_owned(),
+            ));
+        }
+        let now = tx.now().hlc;
+        let mut leases = Vec::new();
+        let mut leased_bytes = 0;
+        let mut passed_bytes = 0;
+        for &id in candidates {
+            if leases.len() == count || passed_bytes > PASSED_BYTES_MAX && tx.has_short_leases() {
+                break;
+            }
+            let Some(mut action) = self.load(tx, id)? else {
+                continue;
+            };
+            let bytes = action.arguments.as_bytes().len();
+            if action.due.is_none_or(|due| due > now) {
+                passed_bytes += bytes;
+                continue;
+            }
+            leased_bytes += bytes;
+            if leased_bytes > LEASED_BYTES_MAX {
+                break;
+            }
+            if action.is_leased {
+                action.error = Some(loss_of(action.attempts));
+                if tx.has_short_leases() {
+                    let lost = Tally {
+                        lost: 1,
+                        ..Tally::default()
+                    };
+                    tx.count_attempt(self.name, id, lost)?;
+                }
+            }
+            if action.attempts >= self.attempts {
+                let ending = Ending {
+                    id,
+                    result: Err(Failed::Unknown(action.error.clone().unwrap_or_default())),
+                    action,
+                    // An abort of `then` must not undo the other leases.
+                    delivery: Delivery::Job,
+                };
+                (self.conclude)(tx, ending)?;
+                continue;
+            }
+            action.attempts += 1;
+            action.leases = action.leases.saturating_add(1);
+            action.is_leased = true;
+            // A worker that is only cut off still runs its attempt, so the outcome of the last one
+            // must not count as unknown before its timeout.
+            let full = self.timeout.saturating_add(LEASE_MARGIN);
+            action.due = Some(match action.attempts < self.attempts && longest < full {
+                true => now.plus(longest),
+                false => now.plus(self.timeout).plus(LEASE_MARGIN),
+            });
+            tx.set_action(id, Some(&action))?;
+            leases.push(Lease {
+                id,
+                number: action.leases,
+                attempt: action.attempts,
+                arguments: action.arguments,
+                timeout: self.timeout,
+            });
+        }
+        Ok(leases)
+    }
+
+    fn renew(&self, tx: &mut Evaluation<'_>, id: ActionId, number: u32) -> Result<(), Abort> {
+        let until = Some(tx.now().hlc.plus(SHORT_LEASE));
+        match self.load(tx, id)? {
+            Some(action) if action.is_leased && action.leases == number && action.due < until => {
+                tx.set_action(id, Some(&Pending { due: until, ..action }))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Counts an attempt, unless its report has come before or it was counted as lost.
+    fn count(&self, tx: &mut Evaluation<'_>, report: &Report, took: Duration) -> Result<(), Abort> {
+        let is_current = |action: Pending| action.is_leased && action.leases == report.lease;
+        if !self.load(tx, report.id)?.is_some_and(is_current) {
+            return Ok(());
+        }
+        let has_output = matches!(report.end, AttemptEnd::Output(_));
+        let attempt = Tally {
+            succeeded: has_output.into(),
+            failed: (!has_output).into(),
+            lost: 0,
+            millis: took.as_millis().try_into().unwrap_or(u64::MAX),
         };
-        bytes += action.arguments.as_bytes().len();
-        if bytes > OUTPUT_BYTES_MAX / 2 {
-            break;
-        }
-        if action.is_leased {
-            action.error = Some(format!("the worker of attempt {} has not reported", action.attempts));
-        }
-        if action.attempts >= A::ATTEMPTS {
-            // An abort of `then` must not undo the other leases.
-            let failed = Failed::Unknown(action.error.clone().unwrap_or_default());
-            conclude::<A>(tx, (id, action), Err(failed), Delivery::Job)?;
-            continue;
-        }
-        action.attempts += 1;
-        action.leases = action.leases.saturating_add(1);
-        (action.due, action.is_leased) = (Some(now.plus(A::TIMEOUT).plus(LEASE_MARGIN)), true);
-        tx.set_action(id, Some(&action))?;
-        leases.push(Lease {
-            id,
-            number: action.leases,
-            attempt: action.attempts,
-            arguments: action.arguments,
-            timeout: A::TIMEOUT,
-        });
+        tx.count_attempt(self.name, report.id, attempt)
     }
-    Ok(leases)
-}
 
-fn finish<A: Action>(tx: &mut Evaluation<'_>, report: &Report, delivery: Delivery) -> Result<(), Abort> {
-    let id = report.id;
-    let Some(mut action) = load::<A>(tx, id)? else {
-        return Ok(());
-    };
-    let result = match &report.end {
-        AttemptEnd::Output(output) => Ok(output),
-        // A later attempt may still succeed, or this report has come twice.
-        _ if !action.is_leased || action.leases != report.lease => return Ok(()),
-        AttemptEnd::Failed(failed) => Err(failed.clone()),
-        AttemptEnd::Retry(error) if action.attempts >= A::ATTEMPTS => Err(Failed::Unknown(error.clone())),
-        AttemptEnd::Retry(error) => return postpone::<A>(tx, (id, action), error),
-        AttemptEnd::Unreadable(error) => {
-            action.attempts = action.attempts.saturating_sub(1);
-            return postpone::<A>(tx, (id, action), error);
+    fn finish(
+        &self,
+        tx: &mut Evaluation<'_>,
+        report: &Report,
+        retry_after: Option<Duration>,
+        delivery: Delivery,
+    ) -> Result<(), Abort> {
+        let id = report.id;
+        let Some(mut action) = self.load(tx, id)? else {
+            return Ok(());
+        };
+        let result = match &report.end {
+            AttemptEnd::Output(output) => Ok(output),
+            // A later attempt may still succeed, or this report has come twice.
+            _ if !action.is_leased || action.leases != report.lease => return Ok(()),
+            AttemptEnd::Failed(failed) => Err(failed.clone()),
+            AttemptEnd::Retry(error) if action.attempts >= self.attempts => Err(Failed::Unknown(error.clone())),
+            AttemptEnd::Retry(error) | AttemptEnd::Unreadable(error) => {
+                if matches!(report.end, AttemptEnd::Unreadable(_)) {
+                    action.attempts = action.attempts.saturating_sub(1);
+                }
+                let pause = match retry_after {
+                    Some(pause) => jittered(pause.min(RETRY_AFTER_MAX), id, action.leases),
+                    None => backoff(self.backoff, id, action.leases),
+                };
+                action.due = Some(tx.now().hlc.plus(pause));
+                action.is_leased = false;
+                action.error = Some(error.clone());
+                return tx.set_action(id, Some(&action));
+            }
+        };
+        if action.due.is_none() && tx.has_short_leases() {
+            // A late success settles an outcome that `then` may have refused as unknown.
+            tx.forget_refusal(id)?;
         }
-    };
-    conclude::<A>(tx, (id, action), result, delivery)
-}
-
-fn postpone<A: Action>(
-    tx: &mut Evaluation<'_>,
-    (id, mut action): (ActionId, Pending),
-    error: &str,
-) -> Result<(), Abort> {
-    action.due = Some(tx.now().hlc.plus(backoff(A::BACKOFF, id, action.leases)));
-    (action.is_leased, action.error) = (false, Some(error.to_owned()));
-    tx.set_action(id, Some(&action))
+        let ending = Ending {
+            id,
+            action,
+            result,
+            delivery,
+        };
+        (self.conclude)(tx, ending)
+    }
 }
 
 fn backoff(first: Duration, id: ActionId, failures: u32) -> Duration {
     let doubled = first.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1)));
-    let pause = doubled.min(BACKOFF_MAX.max(first));
+    jittered(doubled.min(BACKOFF_MAX.max(first)), id, failures)
+}
+
+fn jittered(pause: Duration, id: ActionId, failures: u32) -> Duration {
     let jitter = xxh3_64_with_seed(id.row_key().as_bytes(), failures.into()) as u8;
     pause.saturating_add(pause / 1_024 * jitter.into())
 }
 
 /// Ends an action with its result.
-fn conclude<A: Action>(
-    tx: &mut Evaluation<'_>,
-    (id, action): (ActionId, Pending),
-    result: Result<&Value, Failed>,
-    delivery: Delivery,
-) -> Result<(), Abort> {
+fn conclude<A: Action>(tx: &mut Evaluation<'_>, ending: Ending<'_>) -> Result<(), Abort> {
+    let Ending {
+        id,
+        action,
+        result,
+        delivery,
+    } = ending;
     let Some(then) = A::THEN else {
         return match result {
             Ok(_) => tx.set_action(id, None),
-            Err(failed) => park(tx, (id, action), failed.to_string()),
+            Err(failed) => tx.set_action(id, Some(&parked(action, failed.to_string()))),
         };
+    };
+    let unknown = match &result {
+        Err(unknown @ Failed::Unknown(_)) if tx.has_short_leases() => Some(unknown.to_string()),
+        _ => None,
     };
     // The effect has happened, so fields that only another build knows must not hold up its result.
     let result = match result {
@@ -279,7 +398,7 @@ fn conclude<A: Action>(
     };
     let (Ok(call), Ok(result)) = (decode_output(&action.arguments), result) else {
         let error = "it has run, but the active build cannot read its arguments or its output";
-        return park(tx, (id, action), error.to_owned());
+        return tx.set_action(id, Some(&parked(action, error.to_owned())));
     };
     tx.set_action(id, None)?;
     let then = then(call, result);
@@ -288,14 +407,28 @@ fn conclude<A: Action>(
             tx.descend_from(id.0, None);
             tx.call(&then).map(drop)
         }
-        Delivery::Job => tx.schedule_as(id.0, tx.now().hlc, (ThunkId::of::<A::Then>(), &then)),
+        Delivery::Job => {
+            tx.schedule_as(id.0, tx.now().hlc, (ThunkId::of::<A::Then>(), &then))?;
+            // If the job refuses, the action comes back, so that a retry has the same key.
+            unknown.map_or(Ok(()), |error| tx.keep_action(id, &parked(action, error)))
+        }
     }
 }
 
-/// Keeps an action whose end the program cannot take, until an operator retries or cancels it.
-fn park(tx: &mut Evaluation<'_>, (id, mut action): (ActionId, Pending), error: String) -> Result<(), Abort> {
-    (action.due, action.is_leased, action.error) = (None, false, Some(error));
-    tx.set_action(id, Some(&action))
+/// An action whose end the program cannot take. It stays until an operator retries or cancels it.
+fn parked(action: Pending, error: String) -> Pending {
+    Pending {
+        due: None,
+        is_leased: false,
+        error: Some(error),
+        ..action
+    }
+}
+
+/// Whether a worker of this registry's program could run the action.
+pub fn can_run(registry: &Registry, action: &Pending) -> bool {
+    let reads = registry.actions.get(action.name.as_str());
+    reads.is_some_and(|reads| reads(&action.arguments))
 }
 
 impl Registry {
@@ -314,6 +447,8 @@ impl Registry {
         if A::THEN.is_some() && !self.has_type(&ThunkId::of::<A::Then>(), TypeId::of::<A::Then>()) {
             extended.register::<A::Then>()?;
         }
+        let reads = |arguments: &Value| decode_strictly::<A>(arguments).is_ok();
+        extended.actions.insert(A::NAME, reads);
         *self = extended;
         Ok(self)
     }

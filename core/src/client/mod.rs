@@ -13,6 +13,7 @@ pub(crate) mod paging;
 pub(crate) mod quorum_read;
 pub mod staged;
 pub(crate) mod tables;
+pub(crate) mod worker;
 
 use std::any::TypeId;
 

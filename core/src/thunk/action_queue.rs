@@ -9,8 +9,10 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::Evaluation;
-use super::job::{ACTIONS, ACTIONS_COUNTED, ACTIONS_DUE, ACTIONS_FAILING, JobId, key_in};
-use crate::codec::decode_value;
+use super::job::{
+    ACTIONS, ACTIONS_COUNTED, ACTIONS_DUE, ACTIONS_FAILING, ACTIONS_KEPT, ACTIONS_LEASED, ATTEMPTS, JobId, key_in,
+};
+use crate::codec::{decode_value, encode_value};
 use crate::key::{Key, KeyRange, Value};
 use crate::time::Hlc;
 use crate::transaction::Abort;
@@ -53,6 +55,10 @@ impl ActionId {
         key_in(ACTIONS, &[&self.bytes()])
     }
 
+    fn kept_key(self) -> Key {
+        key_in(ACTIONS_KEPT, &[&self.bytes()])
+    }
+
     pub(super) fn of_row_key(key: &Key) -> Option<Self> {
         Some(Self::of_bytes(within(ACTIONS, key)?.try_into().ok()?))
     }
@@ -90,7 +96,38 @@ pub struct Pending {
     pub(crate) leases: u32,
 }
 
+/// What a worker must know of a leased action, to decide how to repeat it if the lease runs out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Leased {
+    /// How many attempts have begun.
+    pub attempts: u32,
+    /// Whether the attempt before this one has lost its worker.
+    pub follows_loss: bool,
+}
+
+/// The error of an attempt whose lease has run out.
+pub(crate) fn loss_of(attempt: u32) -> String {
+    format!("the worker of attempt {attempt} has not reported")
+}
+
 impl Pending {
+    /// Its key among the leased actions, if it is one.
+    fn leased_key(&self, id: ActionId) -> Option<Key> {
+        let until = self.due.filter(|_| self.is_leased)?.bits().to_be_bytes();
+        Some(key_in(
+            ACTIONS_LEASED,
+            &[self.name.as_bytes(), &[0], &until, &id.bytes()],
+        ))
+    }
+
+    fn leased(&self) -> Leased {
+        Leased {
+            attempts: self.attempts,
+            follows_loss: self.error == Some(loss_of(self.attempts.saturating_sub(1))),
+        }
+    }
+
     /// Its keys in the order of time, and among the failing actions.
     fn entries(&self, id: ActionId) -> impl Iterator<Item = Key> + use<> {
         let (name, id) = (self.name.as_bytes(), id.bytes());
@@ -106,6 +143,11 @@ impl Pending {
     }
 }
 
+/// The id under which operators know the action, and which the job of its `then` gets.
+pub fn job_id(action: ActionId) -> JobId {
+    action.0
+}
+
 /// Whether an operator should look at this action.
 pub fn is_failing(action: &Pending) -> bool {
     action.due.is_none() || action.leases.saturating_sub(action.is_leased.into()) >= FAILING_FROM
@@ -116,7 +158,7 @@ fn within<'a>(table: &str, key: &'a Key) -> Option<&'a [u8]> {
 }
 
 /// The name in a key of `table`, and the `N` bytes after it.
-fn named<'a, const N: usize>(table: &str, key: &'a Key) -> Option<(&'a str, [u8; N])> {
+pub(super) fn named<'a, const N: usize>(table: &str, key: &'a Key) -> Option<(&'a str, [u8; N])> {
     let (name, rest) = within(table, key)?.split_last_chunk()?;
     Some((str::from_utf8(name.strip_suffix(&[0])?).ok()?, *rest))
 }
@@ -128,9 +170,30 @@ pub fn due_range(name: &str) -> KeyRange {
 
 /// Reads a key of a [`due_range`].
 pub fn due_entry(key: &Key) -> Option<(Hlc, ActionId)> {
-    let (_, rest) = named::<24>(ACTIONS_DUE, key)?;
+    timed(ACTIONS_DUE, key)
+}
+
+fn timed(table: &str, key: &Key) -> Option<(Hlc, ActionId)> {
+    let (_, rest) = named::<24>(table, key)?;
     let due = Hlc::from_bits(u64::from_be_bytes(*rest.first_chunk()?));
     Some((due, ActionId::of_bytes(*rest.last_chunk()?)))
+}
+
+/// Those of a [`due_range`] that were leased at level 6, in the same order. An attempt runs until
+/// its time has come, and has lost its worker afterwards.
+pub fn leased_range(name: &str) -> KeyRange {
+    KeyRange::prefix(key_in(ACTIONS_LEASED, &[name.as_bytes(), &[0]]))
+}
+
+/// Reads an entry of a [`leased_range`].
+pub fn leased_entry(key: &Key, value: &Value) -> Option<(Hlc, ActionId, Leased)> {
+    let (until, id) = timed(ACTIONS_LEASED, key)?;
+    Some((until, id, decode_value(value).ok()?))
+}
+
+/// The part of the [`failing_range`] with this name.
+pub fn failing_range_of(name: &str) -> KeyRange {
+    KeyRange::prefix(key_in(ACTIONS_FAILING, &[name.as_bytes(), &[0]]))
 }
 
 /// The actions that [are failing](is_failing).
@@ -155,13 +218,15 @@ pub fn add_count(counts: &mut BTreeMap<String, u64>, key: &Key, value: &Value) {
     }
 }
 
-/// Whether a key follows from the rows of the actions.
-pub(super) fn is_derived(key: &Key) -> bool {
-    let tables = [ACTIONS_DUE, ACTIONS_FAILING, ACTIONS_COUNTED];
-    tables.iter().any(|table| within(table, key).is_some())
-}
-
 impl Evaluation<'_> {
+    /// Whether a restore leaves out this key, because it follows from the rows of the actions or
+    /// is a statistic.
+    pub(super) fn is_derived_from_actions(&self, key: &Key) -> bool {
+        let is_in = |tables: &[&str]| tables.iter().any(|table| within(table, key).is_some());
+        is_in(&[ACTIONS_DUE, ACTIONS_FAILING, ACTIONS_COUNTED])
+            || self.has_short_leases() && is_in(&[ACTIONS_LEASED, ATTEMPTS])
+    }
+
     /// Fails unless this transaction may change actions. Releases below level 5 would look for
     /// their keys in other groups.
     pub(crate) fn check_actions(&mut self, doing: &str) -> Result<(), Abort> {
@@ -177,13 +242,21 @@ impl Evaluation<'_> {
         Ok(self.get(&id.row_key())?.and_then(|row| decode_value(&row).ok()))
     }
 
-    /// Stores a new action, unless one of its name waits under the program's `key`.
-    pub(crate) fn add_action(&mut self, action: &Pending, key: Option<&str>) -> Result<ActionId, Abort> {
+    /// Stores a new action, unless one of its name waits under the program's `key`. If it has a
+    /// `then`, one that has failed for good has ended as far as the program knows, and is replaced.
+    pub(crate) fn add_action(
+        &mut self,
+        action: &Pending,
+        key: Option<&str>,
+        has_then: bool,
+    ) -> Result<ActionId, Abort> {
         let id = ActionId(match key {
             Some(key) => JobId::keyed(&action.name, key),
             None => self.next_job_id(&action.name, &action.arguments),
         });
-        if key.is_none() || self.action(id)?.is_none() {
+        let replaces_failed = has_then && self.has_short_leases();
+        let is_free = |found: Option<Pending>| found.is_none_or(|found| replaces_failed && found.due.is_none());
+        if key.is_none() || is_free(self.action(id)?) {
             self.set_action(id, Some(action))?;
         }
         Ok(id)
@@ -203,12 +276,53 @@ impl Evaluation<'_> {
         for key in action.iter().flat_map(|action| action.entries(id)) {
             self.write_unchecked(&key, Some(Value::default()))?;
         }
+        if self.has_short_leases() {
+            if let Some(key) = before.as_ref().and_then(|before| before.leased_key(id)) {
+                self.write_unchecked(&key, None)?;
+            }
+            if let Some(action) = action
+                && let Some(key) = action.leased_key(id)
+            {
+                let leased = self.encoded(&key, encode_value(&action.leased()))?;
+                self.write_unchecked(&key, Some(leased))?;
+            }
+        }
         let [old, new] = [before.as_ref(), action].map(|action| action?.counter(id));
         if old != new {
             old.map_or(Ok(()), |key| self.count_needed(key, -1))?;
             new.map_or(Ok(()), |key| self.count_needed(key, 1))?;
         }
         Ok(())
+    }
+
+    /// Sets an action aside while its unknown outcome waits for the job of its `then`, so that the
+    /// action is never both pending and delivered.
+    pub(crate) fn keep_action(&mut self, id: ActionId, action: &Pending) -> Result<(), Abort> {
+        self.put_own(&id.kept_key(), action)
+    }
+
+    /// Removes the action that was kept for this job, if there is one.
+    pub(super) fn take_kept_action(&mut self, job: JobId) -> Result<Option<Pending>, Abort> {
+        if !self.has_short_leases() {
+            return Ok(None);
+        }
+        let key = ActionId(job).kept_key();
+        let Some(row) = self.get(&key)? else {
+            return Ok(None);
+        };
+        self.write_own(&key, None)?;
+        Ok(decode_value(&row).ok())
+    }
+
+    /// Whether the action with the id of this job has failed for good. If the job has failed too,
+    /// its `then` has refused an unknown outcome.
+    pub(super) fn has_failed_action(&mut self, job: JobId) -> Result<bool, Abort> {
+        Ok(self.has_short_leases() && self.action(ActionId(job))?.is_some_and(|action| action.due.is_none()))
+    }
+
+    /// Removes the record that the `then` of this action has refused.
+    pub(crate) fn forget_refusal(&mut self, id: ActionId) -> Result<(), Abort> {
+        self.write_own(&id.0.failure_key(), None)
     }
 
     /// Makes an action due whose last attempt has failed, and returns whether there is one. If it

@@ -443,6 +443,11 @@ impl<'a> Evaluation<'a> {
         self.rules >= Rules::Level5
     }
 
+    /// Whether leases can be short, attempts are counted, and an unknown outcome keeps its action.
+    pub(crate) fn has_short_leases(&self) -> bool {
+        self.rules >= Rules::Level6
+    }
+
     /// Whether the database has groups.
     pub(crate) fn has_groups(&self) -> bool {
         self.view.view.has_groups()

@@ -18,7 +18,7 @@ use crate::id::TransactionId;
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::{JOBS_IN_ROUND_BYTES_MAX, JOBS_IN_ROUND_MAX};
 use crate::time::Hlc;
-use crate::transaction::ThunkId;
+use crate::transaction::{Abort, ThunkId};
 
 /// What the keys of all those tables begin with, and those of the catalog.
 pub(crate) const OWN_PREFIX: &str = "~plimsoll.";
@@ -42,9 +42,15 @@ pub(super) const ACTIONS_DUE: &str = "~plimsoll.actions.due";
 pub(super) const ACTIONS_FAILING: &str = "~plimsoll.actions.failing";
 /// The number of actions that wait, by name and shard.
 pub(super) const ACTIONS_COUNTED: &str = "~plimsoll.actions.counted";
+/// An entry for each action that is leased, by name, the end of its lease and id. From level 6.
+pub(super) const ACTIONS_LEASED: &str = "~plimsoll.actions.leased";
+/// Each action whose unknown outcome waits for the job of its `then`, by id. From level 6.
+pub(super) const ACTIONS_KEPT: &str = "~plimsoll.actions.kept";
+/// The totals of the attempts that have ended, by name and shard. From level 6.
+pub(super) const ATTEMPTS: &str = "~plimsoll.attempts";
 
 /// The tables whose keys are placed by their shards.
-const SHARDED: [&str; 8] = [
+const SHARDED: [&str; 11] = [
     JOBS,
     FAILURES,
     DUE,
@@ -53,6 +59,9 @@ const SHARDED: [&str; 8] = [
     ACTIONS_DUE,
     ACTIONS_FAILING,
     ACTIONS_COUNTED,
+    ACTIONS_LEASED,
+    ACTIONS_KEPT,
+    ATTEMPTS,
 ];
 
 /// Jobs fall into so many shards, by the last byte of their ids. Every key of a job ends with that
@@ -226,6 +235,17 @@ pub struct Failure {
     pub will_retry: bool,
     /// How often it has failed.
     pub count: u64,
+}
+
+impl Failure {
+    /// The error of a job whose run has crashed the nodes while this build was active.
+    pub(crate) fn pause(build: impl fmt::Display) -> String {
+        format!("{}; the job is paused while build {build} is active", Abort::Skipped)
+    }
+
+    pub(super) fn is_pause(&self) -> bool {
+        self.will_retry && self.error.contains("; the job is paused while build ")
+    }
 }
 
 /// One run of a job.

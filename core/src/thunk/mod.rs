@@ -18,6 +18,7 @@
 
 mod access;
 pub(crate) mod action_queue;
+pub(crate) mod action_tally;
 #[cfg(feature = "arrow")]
 pub mod arrow;
 pub(crate) mod build;

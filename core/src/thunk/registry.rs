@@ -67,6 +67,8 @@ pub struct Registry {
     /// The registered feeds, each with the name of its table and the description of that one's
     /// keys.
     pub(crate) feeds: BTreeMap<&'static str, (&'static str, Vec<u8>)>,
+    /// For each registered action, whether it can read some arguments.
+    pub(crate) actions: BTreeMap<&'static str, fn(&Value) -> bool>,
     build: Option<Build>,
     shared_indexes: Option<super::evaluation::SharedIndexes>,
 }

@@ -9,8 +9,9 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::action_queue::ActionId;
 use super::job::{Failure, Job, JobId, Run};
-use super::{Evaluation, Thunk};
+use super::{Evaluation, RESERVED_PREFIX, Thunk};
 use crate::codec::{self, EncodeError};
 use crate::key::{Key, Value};
 use crate::limits::JOB_ARGUMENTS_BYTES_MAX;
@@ -129,10 +130,14 @@ impl Evaluation<'_> {
         self.check_open("cancels a job")?;
         if self.get(&id.failure_key())?.is_some() {
             self.write_own(&id.failure_key(), None)?;
+            if self.has_failed_action(id)? {
+                self.set_action(ActionId(id), None)?;
+            }
         }
         let job = self.job(id)?;
         if let Some(job) = &job {
             self.remove_job(id, job)?;
+            self.take_kept_action(id)?;
         }
         Ok(job.is_some())
     }
@@ -150,6 +155,9 @@ impl Evaluation<'_> {
         };
         if job.postponed > 0 {
             self.write_own(&run.id.failure_key(), None)?;
+        }
+        if job.period.is_none() && !job.name.starts_with(RESERVED_PREFIX) {
+            self.take_kept_action(run.id)?;
         }
         self.descend_from(run.id, job.period.map(|_| job.due));
         self.replace_job(run.id, &job, job.after(self.now().hlc))
@@ -183,11 +191,16 @@ impl Evaluation<'_> {
     }
 
     /// Makes a job that has failed due now, and returns whether it did. One that has failed for
-    /// good stays as it is, unless this `revives` it.
+    /// good or is paused stays so, unless this `revives` it.
     pub(super) fn retry(&mut self, id: JobId, revives: bool) -> Result<bool, Abort> {
         let Some(mut failure) = self.failure(id)?.filter(|failure| failure.will_retry || revives) else {
             return Ok(false);
         };
+        if !failure.will_retry && self.has_failed_action(id)? {
+            // The job would only repeat its refusal of the unknown outcome.
+            self.forget_refusal(ActionId(id))?;
+            return self.retry_action(ActionId(id));
+        }
         let Some(job) = self.job(id)?.or(revives.then(|| failure.job.clone())) else {
             return Ok(false);
         };
@@ -200,6 +213,9 @@ impl Evaluation<'_> {
                 ..job
             }),
         )?;
+        if revives && self.has_short_leases() && failure.is_pause() {
+            return self.write_own(&id.failure_key(), None).map(|()| true);
+        }
         failure.will_retry = true;
         self.put_own(&id.failure_key(), &failure).map(|()| true)
     }
@@ -321,6 +337,13 @@ impl Thunk for RunFailed {
             false => job.after(now),
         };
         evaluation.replace_job(id, &job, next)?;
+        if !self.will_retry
+            && let Some(action) = evaluation.take_kept_action(id)?
+            // The program may have enqueued another one under the same key meanwhile.
+            && evaluation.action(ActionId(id))?.is_none()
+        {
+            evaluation.set_action(ActionId(id), Some(&action))?;
+        }
         let before = evaluation.failure(id)?;
         let failure = Failure {
             job,

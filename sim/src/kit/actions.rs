@@ -1,4 +1,4 @@
-//! Clients of a kit as workers. They submit the transactions of a real worker, with the user's
+//! Clients of a kit as workers. They carry out the tasks of a real [`Worker`], with the user's
 //! closure in place of the action, and they delay, lose and repeat its results.
 
 use std::cell::RefCell;
@@ -8,31 +8,38 @@ use std::rc::Rc;
 
 use plimsoll::action::{ACTIONS, Action, ActionError, Run};
 use plimsoll::decode_value;
-use plimsoll::protocol::{Query, ReadMode, Scan};
+use plimsoll::protocol::ReadMode;
 use plimsoll::schedule::JOBS;
 use plimsoll::thunk::{RESERVED_PREFIX, Registry};
+use plimsoll::time::Monotonic;
 use plimsoll::transaction::ThunkId;
-use plimsoll_core::internal::actions::{ACTION_PREFIX, Lease, Report, Step, by_group, due_entry, due_range};
+use plimsoll_core::internal::actions::{
+    ACTION_PREFIX, Lease, Look, Report, Setback, Step, Survey, Task, Terms, Ticket, Worker,
+};
 use plimsoll_workload::history::MicroOperation;
 use plimsoll_workload::random::Stream;
 
 use super::seen::Sight;
 use crate::client::{Ask, End, Ending, Event, Next, Reply, Script};
 
-/// How many due actions a client looks at.
-const HEAD: usize = 16;
+const SLOTS: usize = 16;
+/// The share of turns before which the worker crashes, and another one begins.
+const CRASHES: f64 = 0.002;
+/// The share of probes that fail, so that the worker goes on with the steps of level 5.
+const FAILED_PROBES: f64 = 0.3;
 /// The share of attempts that time out although they have run.
 const TIMEOUTS: f64 = 0.25;
 /// The longest delays of a result in microseconds: usually, and after a timeout. The second exceeds
 /// the default backoff, so a late result may come before or after that of the next attempt.
 const DELAYS_US: (u64, u64) = (300_000, 3_000_000);
 
-/// Makes an attempt, and returns its reports with their delays.
+/// Makes an attempt, and returns its report and perhaps a late second one, with their delays.
 type Attempt = dyn Fn(&Lease, &mut Stream) -> Vec<(u64, Report)>;
 
 /// Stands for an action.
 pub(super) struct Mock {
     pub(super) name: &'static str,
+    terms: Terms,
     attempt: Box<Attempt>,
 }
 
@@ -52,74 +59,155 @@ impl Mock {
             let late = random.chance(0.7).then(|| (random.below(DELAYS_US.1), report));
             [(0, timeout)].into_iter().chain(late).collect()
         };
-        let (name, attempt) = (A::NAME, Box::new(attempt));
-        Self { name, attempt }
+        Self {
+            name: A::NAME,
+            terms: Terms::of::<A>(),
+            attempt: Box::new(attempt),
+        }
     }
 }
 
-/// The reports on one action that are yet to be submitted, each with its time in microseconds.
+/// The worker of one action, whose tasks all clients share.
 #[derive(Clone, Default)]
-pub(super) struct Reports(Rc<RefCell<Vec<(u64, Step)>>>);
+pub(super) struct Crew(Rc<RefCell<Option<SharedProcess>>>);
 
-impl Reports {
+type SharedProcess = Rc<RefCell<Process>>;
+
+/// A worker until it crashes.
+pub(super) struct Process {
+    worker: Worker,
+    /// The beginning of the latest turn, since scripts see no time.
+    now_us: u64,
+    look: Option<Look>,
+    /// The attempts that run, each with the time at which it returns.
+    running: Vec<(u64, Ticket, Report)>,
+    waiting: Vec<Waiting>,
+}
+
+/// A step that is yet to be submitted.
+struct Waiting {
+    ready_us: u64,
+    /// `None` for a late result, which stands for that of a worker that has stalled.
+    ticket: Option<Ticket>,
+    step: Step,
+}
+
+impl Crew {
     pub(super) fn has_ready(&self, now_us: u64) -> bool {
-        self.0.borrow().iter().any(|(ready_us, _)| *ready_us <= now_us)
+        self.0.borrow().as_ref().is_some_and(|process| {
+            let process = process.borrow();
+            process.waiting.iter().any(|waiting| waiting.ready_us <= now_us)
+                || process.running.iter().any(|(returns_us, ..)| *returns_us <= now_us)
+        })
     }
 
-    fn take_ready(&self, now_us: u64) -> Option<Step> {
-        let mut all = self.0.borrow_mut();
-        let ready = all.iter().position(|(ready_us, _)| *ready_us <= now_us)?;
-        Some(all.remove(ready).1)
+    /// The process for which a client takes its turn.
+    pub(super) fn process(&self, mock: &Mock, now_us: u64, random: &mut Stream) -> SharedProcess {
+        let mut current = self.0.borrow_mut();
+        current.take_if(|_| random.chance(CRASHES));
+        let process = current.get_or_insert_with(|| {
+            Rc::new(RefCell::new(Process {
+                worker: Worker::new([mock.terms], SLOTS, random.bits()),
+                now_us,
+                look: None,
+                running: Vec::new(),
+                waiting: Vec::new(),
+            }))
+        });
+        process.borrow_mut().now_us = now_us;
+        Rc::clone(process)
+    }
+}
+
+impl Process {
+    /// Ends the attempts whose time has come, and takes the worker's tasks.
+    fn advance(&mut self, mock: &Mock, registry: &Registry, random: &mut Stream) {
+        let now_us = self.now_us;
+        for (_, ticket, report) in self.running.extract_if(.., |(returns_us, ..)| *returns_us <= now_us) {
+            self.worker.on_returned(Monotonic(now_us), ticket, report);
+        }
+        for task in self.worker.poll(registry, Monotonic(now_us)) {
+            match task {
+                // Turns come at their own pace, so nothing waits for a change.
+                Task::Look { look, .. } => self.look = Some(look),
+                Task::Submit {
+                    ticket, step, after, ..
+                } => self.waiting.push(Waiting {
+                    ready_us: now_us + after.as_micros() as u64,
+                    ticket: Some(ticket),
+                    step,
+                }),
+                Task::Run { ticket, lease, .. } => {
+                    let mut reports = (mock.attempt)(&lease, random).into_iter();
+                    let (delay_us, report) = reports.next().expect("an attempt has a report");
+                    self.running.push((now_us + delay_us, ticket, report));
+                    self.waiting.extend(reports.map(|(delay_us, report)| Waiting {
+                        ready_us: now_us + delay_us,
+                        ticket: None,
+                        step: Step::Finish(report),
+                    }));
+                }
+                Task::Interrupt => unreachable!("a worker of the kit is never stopped"),
+            }
+        }
     }
 
-    fn add(&self, ready_us: u64, step: Step) {
-        self.0.borrow_mut().push((ready_us, step));
+    fn take_ready(&mut self) -> Option<Waiting> {
+        let ready = self.waiting.iter().position(|one| one.ready_us <= self.now_us)?;
+        Some(self.waiting.remove(ready))
     }
 }
 
 /// Makes the script that submits a step.
 type Submit = Box<dyn Fn(Step, &mut Stream) -> Box<dyn Script>>;
 
-/// One turn of a worker: it submits a report that is ready, or else leases what is due.
+/// One turn of a worker: it submits a step that is ready, if need be after a look at the queue.
 pub(super) struct WorkerTurn {
     pub(super) mock: Rc<Mock>,
-    pub(super) reports: Reports,
+    pub(super) process: SharedProcess,
     pub(super) registry: std::sync::Arc<Registry>,
     pub(super) submit: Submit,
-    pub(super) now_us: u64,
     pub(super) random: Stream,
-    pub(super) submitted: Option<(Step, Box<dyn Script>)>,
+    /// Whether the look of this turn is followed by a probe.
+    pub(super) probes: bool,
+    pub(super) submitted: Option<(Option<Ticket>, Box<dyn Script>)>,
 }
 
 impl WorkerTurn {
-    fn begin(&mut self, step: Step) -> Result<Next, String> {
-        let script = (self.submit)(step.clone(), &mut self.random);
-        self.submitted.insert((step, script)).1.next(Event::Begin)
-    }
-
     fn choose_step(&mut self, event: Event) -> Result<Next, String> {
+        let mut process = self.process.borrow_mut();
+        let now = Monotonic(process.now_us);
+        let may_look = event == Event::Begin;
         match event {
-            Event::Begin => match self.reports.take_ready(self.now_us) {
-                Some(step) => self.begin(step),
-                None => Ok(Next::Ask(Ask::Read {
-                    mode: ReadMode::Strict,
-                    query: Query::scan(Scan::forward(due_range(self.mock.name), HEAD)),
-                })),
-            },
+            Event::Begin => {}
             Event::Replied {
                 reply: Reply::Rows { at, answer },
                 ..
             } => {
-                let entries = answer.ranges.iter().flatten().filter_map(|(key, _)| due_entry(key));
-                let due = entries.filter(|(due, _)| *due <= at).map(|(_, id)| id);
-                // The history expects a transaction of each turn, so a lease may be empty.
-                let largest = by_group(&self.registry, due).into_iter().max_by_key(Vec::len);
-                self.begin(Step::Lease(largest.unwrap_or_default()))
+                let has_short_leases = self.probes && !self.random.chance(FAILED_PROBES);
+                let survey = Survey::new(at, at.unix_millis(), answer, has_short_leases);
+                process.worker.on_survey(&self.registry, now, 0, Ok(survey));
             }
-            Event::Replied { .. } => Ok(Next::Done(Ending::of(End::Refused(
-                "the queue was not read".to_owned(),
-            )))),
+            Event::Replied { .. } => {
+                let why = "the queue was not read".to_owned();
+                let setback = Setback::Passing(why.clone());
+                process.worker.on_survey(&self.registry, now, 0, Err(setback));
+                return Ok(Next::Done(Ending::of(End::Refused(why))));
+            }
         }
+        process.advance(&self.mock, &self.registry, &mut self.random);
+        let ready = process.take_ready();
+        if let Some(look) = process.look.take_if(|_| ready.is_none() && may_look) {
+            self.probes = look.probes;
+            return Ok(Next::Ask(Ask::Read {
+                mode: ReadMode::Strict,
+                query: look.query,
+            }));
+        }
+        // The history expects a transaction of each turn, so a lease may be empty.
+        let (ticket, step) = ready.map_or((None, Step::Lease(Vec::new())), |one| (one.ticket, one.step));
+        let script = (self.submit)(step, &mut self.random);
+        self.submitted.insert((ticket, script)).1.next(Event::Begin)
     }
 }
 
@@ -139,27 +227,25 @@ impl Script for WorkerTurn {
     }
 
     fn next(&mut self, event: Event) -> Result<Next, String> {
-        let Some((step, script)) = &mut self.submitted else {
+        let Some((ticket, script)) = &mut self.submitted else {
             return self.choose_step(event);
         };
         let next = script.next(event.clone())?;
-        let (Next::Done(Ending { end, .. }), Event::Replied { reply, .. }) = (&next, event) else {
+        let (Next::Done(Ending { end, .. }), Event::Replied { reply, .. }, Some(ticket)) = (&next, event, *ticket)
+        else {
             return Ok(next);
         };
-        match (step, end, reply) {
-            (Step::Lease(_), End::Ok(_), Reply::Committed { output, .. }) => {
-                // After a reservation the last reply is that of its release, and the leases are lost.
-                for lease in decode_value::<Vec<Lease>>(&output).unwrap_or_default() {
-                    for (delay_us, report) in (self.mock.attempt)(&lease, &mut self.random) {
-                        self.reports.add(self.now_us + delay_us, Step::Finish(report));
-                    }
-                }
-            }
-            (Step::Lease(_), ..) | (_, End::Ok(_), _) => {}
-            (Step::Finish(report) | Step::Defer(report), ..) => {
-                self.reports.add(self.now_us + DELAYS_US.0, Step::Defer(report.clone()));
-            }
-        }
+        let result = match (end, reply) {
+            // After a reservation the last reply is that of its release, and the leases are lost.
+            (End::Ok(_), Reply::Committed { output, .. }) => Ok(decode_value(&output).unwrap_or_default()),
+            (End::Ok(_), _) => Ok(Vec::new()),
+            (End::Aborted(why), _) => Err(Setback::Lasting(why.clone())),
+            (end, _) => Err(Setback::Passing(format!("{end:?}"))),
+        };
+        let mut process = self.process.borrow_mut();
+        let now = Monotonic(process.now_us);
+        process.worker.on_submitted(&self.registry, now, ticket, result);
+        process.advance(&self.mock, &self.registry, &mut self.random);
         Ok(next)
     }
 }

@@ -359,8 +359,8 @@ impl Kit {
     /// numbers from its last argument only.
     ///
     /// Results are delayed, and a quarter of the attempts time out after they have run, so that the
-    /// action is repeated and the first result comes late or never. Actions may still be pending
-    /// when the load ends.
+    /// action is repeated and the first result comes late or never. Now and then the worker
+    /// crashes. Actions may still be pending when the load ends.
     #[must_use]
     pub fn action<A: Action>(
         mut self,

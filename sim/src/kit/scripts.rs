@@ -16,7 +16,7 @@ use plimsoll::transaction::{Abort, ThunkId};
 use plimsoll_workload::history::MicroOperation;
 use plimsoll_workload::random::{Seed, Stream};
 
-use super::actions::{Mock, Reports, WorkerTurn};
+use super::actions::{Crew, Mock, WorkerTurn};
 use super::kinds::Kinds;
 use super::memory::Memory;
 use super::seen::{Seen, Sight, Submitted, entries_of, everything};
@@ -125,8 +125,8 @@ impl Draw {
 /// The clients' scripts.
 pub(super) struct KitScripts {
     pub(super) sources: Rc<Vec<Source>>,
-    /// What the workers of each source have yet to submit.
-    pub(super) reports: Vec<Reports>,
+    /// The worker of each source that is an action.
+    pub(super) crews: Vec<Crew>,
     pub(super) seen: Rc<RefCell<Seen>>,
     pub(super) builds: Vec<Rc<Setting>>,
     /// The only transactions that are still to begin; `None` if clients draw freely.
@@ -136,7 +136,7 @@ pub(super) struct KitScripts {
 impl KitScripts {
     /// Chooses workloads by their weights, until one has a transaction for the client.
     fn draw(&self, client: usize, now_us: u64, random: &mut Stream) -> Option<Box<dyn Script>> {
-        if let Some(source) = self.reports.iter().position(|reports| reports.has_ready(now_us)) {
+        if let Some(source) = self.crews.iter().position(|crew| crew.has_ready(now_us)) {
             return self.depart(source, (client, now_us), random);
         }
         // Workers must keep up whatever the weights of the workloads are.
@@ -181,14 +181,14 @@ impl KitScripts {
             &Draw::Action(ref mock, encode) => {
                 return Some(Box::new(WorkerTurn {
                     mock: Rc::clone(mock),
-                    reports: self.reports[source].clone(),
+                    process: self.crews[source].process(mock, now_us, random),
                     registry: Arc::clone(&setting.registry),
                     submit: Box::new(move |step, random| {
                         let (setting, seen) = (Rc::clone(&setting), Rc::clone(&seen));
                         let stages = setting.open(encode(step), random);
                         Box::new(InStages { stages, setting, seen })
                     }),
-                    now_us,
+                    probes: false,
                     random: Seed(random.bits()).stream("kit.worker"),
                     submitted: None,
                 }));

@@ -15,7 +15,7 @@ use plimsoll_workload::check::{self, Checks, Verdict, Violation};
 use plimsoll_workload::random::Seed;
 
 use super::Kit;
-use super::actions::{Reports, unregistered};
+use super::actions::{Crew, unregistered};
 use super::afterlife::{Data, Origin, Remains, backups, restore};
 use super::features::judge_queries;
 use super::invariant::{Invariants, guarded};
@@ -172,7 +172,7 @@ impl Kit {
         let seen = Rc::new(RefCell::new(Seen::default()));
         let scripts = KitScripts {
             sources: Rc::clone(&self.sources),
-            reports: self.sources.iter().map(|_| Reports::default()).collect(),
+            crews: self.sources.iter().map(|_| Crew::default()).collect(),
             seen: Rc::clone(&seen),
             timetable: timetable.map(<[_]>::to_vec),
             builds: builds.clone(),

@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll_core::internal::MAINTENANCE_PREFIX;
+use plimsoll_core::internal::actions::can_run;
 use plimsoll_core::internal::builds::{self, Active, Called, Described};
 
 use super::database::Plimsoll;
 use super::error::ReadError;
+use crate::action::ACTIONS;
 use crate::key::Direction;
 use crate::query::{ReadMode, Scan};
 use crate::schedule::JOBS;
@@ -42,6 +44,7 @@ impl Plimsoll {
     pub async fn deploy_plan(&self) -> Result<DeployPlan, ReadError> {
         let (registry, mut plan) = (self.registry(), DeployPlan::default());
         self.plan_jobs(&registry, &mut plan).await?;
+        self.plan_actions(&registry, &mut plan).await?;
         let known = self
             .rollouts_of(self.asked_nodes())
             .await
@@ -83,6 +86,25 @@ impl Plimsoll {
                 .iter()
                 .map(|(thunk, count)| format!("jobs of thunk {thunk} stay queued: {count}")),
         );
+        Ok(())
+    }
+
+    async fn plan_actions(&self, registry: &Registry, plan: &mut DeployPlan) -> Result<(), ReadError> {
+        let mut rest = ACTIONS.all();
+        let mut stranded = BTreeMap::<String, u64>::new();
+        while let actions @ [.., (last, _)] = &self
+            .rows(ReadMode::Strict, ACTIONS, Scan::forward(rest.clone(), JOBS_AT_ONCE))
+            .await?[..]
+        {
+            for (_, action) in actions.iter().filter(|(_, action)| !can_run(registry, action)) {
+                *stranded.entry(action.name.clone()).or_default() += 1;
+            }
+            rest = rest.beyond(&ACTIONS.key(*last), Direction::Forward);
+        }
+        let lines = stranded
+            .iter()
+            .map(|(name, count)| format!("actions {name} stay queued: {count}"));
+        plan.stranded.extend(lines);
         Ok(())
     }
 

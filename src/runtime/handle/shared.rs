@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -79,6 +79,12 @@ pub(crate) trait Network: Send + Sync {
         true
     }
 
+    /// Whether a node that has answered for the handle's cluster now belongs to another one, and no
+    /// node has connected as part of the first since.
+    fn is_replaced(&self) -> bool {
+        false
+    }
+
     /// The present members of a group of that layout, which names the first ones.
     fn members(&self, _: GroupId) -> Option<Arc<[NodeId]>> {
         None
@@ -125,7 +131,9 @@ pub(crate) struct Shared {
     /// The bits of the newest timestamp of a transaction that was answered.
     answered: AtomicU64,
     pub(crate) threads: Mutex<Vec<JoinHandle<()>>>,
-    is_shut_down: watch::Sender<bool>,
+    /// Set when a shutdown begins. Each worker for actions holds a receiver until it has ended.
+    pub(super) stops_workers: watch::Sender<bool>,
+    is_shut_down: AtomicBool,
 }
 
 impl Shared {
@@ -187,7 +195,8 @@ impl Shared {
             ahead_ms: AtomicI64::new(0),
             answered: AtomicU64::new(0),
             threads: Mutex::new(Vec::new()),
-            is_shut_down: watch::Sender::new(false),
+            stops_workers: watch::Sender::new(false),
+            is_shut_down: AtomicBool::new(false),
         })
     }
 
@@ -202,7 +211,7 @@ impl Shared {
     /// Adds a node that was not known.
     pub(crate) fn add_replica(&self, replica: Calls) {
         let mut replicas = self.replicas.write().unwrap_or_else(PoisonError::into_inner);
-        if *self.is_shut_down.borrow() {
+        if self.is_shut_down.load(Ordering::Relaxed) {
             return;
         }
         self.router().add(replica.node);
@@ -217,17 +226,7 @@ impl Shared {
             let without_receiver = |replica: &Calls| Calls::new(replica.node, Gate::new(usize::MAX)).0;
             *replicas = replicas.iter().map(without_receiver).collect();
         }
-        self.is_shut_down.send_replace(true);
-    }
-
-    /// Ends when any handle on this database has been shut down.
-    pub(super) async fn until_shut_down(&self) {
-        // The sender lives as long as `self`.
-        let _ = self
-            .is_shut_down
-            .subscribe()
-            .wait_for(|is_shut_down| *is_shut_down)
-            .await;
+        self.is_shut_down.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn router(&self) -> MutexGuard<'_, Router> {

@@ -12,6 +12,7 @@ use super::shared::check_runtime;
 use crate::protocol::{Query, ReadMode};
 use crate::runtime::mail::inbox::Event;
 use crate::time::Timestamp;
+use plimsoll_core::internal::actions::Worker;
 use plimsoll_core::internal::engine::{Call, RESIGN_PATIENCE};
 
 /// How long it waits before that for a replica that lags behind the others of this process.
@@ -49,7 +50,8 @@ impl Plimsoll {
 
     /// Shuts down the replicas of this process: they take nothing new, finish what they have,
     /// flush it and stop. The next start has nothing to replay. Other handles get errors from then
-    /// on.
+    /// on. Before that, its [workers](crate::runtime::ActionWorker::run) get up to twelve seconds to
+    /// finish and report their attempts.
     ///
     /// Replicas elsewhere go on; this handle only closes its connections to them, and its clones
     /// get the same errors as if they had stopped. Outside of a tokio runtime the call does not
@@ -63,6 +65,10 @@ impl Plimsoll {
         Box::pin(async move {
             let replicas = &self.shared.own;
             let has_runtime = check_runtime().is_ok();
+            self.shared.stops_workers.send_replace(true);
+            if has_runtime {
+                let _ = timeout(Worker::STOPS_WITHIN, self.shared.stops_workers.closed()).await;
+            }
             if has_runtime && replicas.len() > 1 {
                 let _ = timeout(LAG_PATIENCE, self.until_caught_up()).await;
             }

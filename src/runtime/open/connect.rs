@@ -223,6 +223,10 @@ impl Network for Arc<Remotes> {
         self.common.knows_layout()
     }
 
+    fn is_replaced(&self) -> bool {
+        self.common.is_replaced.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     fn members(&self, group: GroupId) -> Option<Arc<[NodeId]>> {
         self.common.members(group)
     }

@@ -1,7 +1,7 @@
 //! What the connections of one handle know of their cluster.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
 use tokio::sync::Notify;
@@ -19,6 +19,8 @@ pub(crate) struct Common {
     /// The cluster that answered this handle first. A node of another cluster has other data, even
     /// if one authority has signed the certificates of both.
     pub(super) cluster: OnceLock<GenesisId>,
+    /// Whether a node of that cluster was last found to belong to another one.
+    pub(crate) is_replaced: AtomicBool,
     /// The groups of that cluster, if it has any. They are known before any call reaches it.
     pub(super) layout: OnceLock<Option<Layout>>,
     /// The members of each group, in the latest epoch that a node has reported.

@@ -285,6 +285,9 @@ impl Remote {
             return Err(unreachable(why.to_owned()));
         };
         let own = *self.common.cluster.get_or_init(|| found);
+        if own == found || self.connection.lock().await.was_there {
+            self.common.is_replaced.store(own != found, Ordering::Relaxed);
+        }
         if own != found {
             return Err(unreachable(format!(
                 "it belongs to another cluster (genesis {found}) than the first node that answered (genesis {own}); \

@@ -21,7 +21,7 @@ use crate::names::tracing;
 use crate::protocol::{Refusal, Reply};
 use crate::record::stamp;
 use crate::table::deletion::DeleteLater;
-use crate::thunk::job::{BACKDATED, Job, MAINTENANCE_PREFIX, Run};
+use crate::thunk::job::{BACKDATED, Failure, Job, MAINTENANCE_PREFIX, Run};
 use crate::thunk::{Agenda, Collect, FootprintError, Keys, Level, RunFailed, Thunk, Wrapped};
 use crate::time::{Hlc, Monotonic, Now};
 use crate::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
@@ -473,10 +473,7 @@ fn rank_in(cx: &Context, group: GroupId) -> Option<usize> {
 /// its last error, the job is put off without running, or it would crash the nodes again.
 fn pause_of(cx: &Context) -> Option<String> {
     let build = cx.active_build().filter(|_| cx.level() >= Level::TRUST)?;
-    Some(format!(
-        "{}; the job is paused while build {build} is active",
-        Abort::Skipped
-    ))
+    Some(Failure::pause(build))
 }
 
 /// The keys of a transaction that may touch the rows of this run's job, and all beside them.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::restore;
 use crate::codec::{annex_at, decode_value};
 use crate::key::{Key, Value};
-use crate::thunk::action_queue::{self, ActionId};
+use crate::thunk::action_queue::ActionId;
 use crate::thunk::job::{self, JobId};
 use crate::thunk::{Evaluation, Thunk};
 use crate::transaction::{Abort, ThunkId};
@@ -70,7 +70,7 @@ fn load(evaluation: &mut Evaluation<'_>, key: &Key, value: Option<&Value>) -> Re
             && let Ok(action) = value.map(decode_value).transpose()
         {
             return evaluation.set_action(id, action.as_ref());
-        } else if action_queue::is_derived(key) {
+        } else if evaluation.is_derived_from_actions(key) {
             return Ok(());
         }
     }

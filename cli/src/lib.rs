@@ -159,7 +159,7 @@ pub fn main_with(registry: Registry) -> ExitCode {
         Command::Generate(generate) => tell(command::generate::run(generate, &registry)),
         Command::Scrub(scrub) => tell(ask::run(scrub, &registry)),
         Command::Deploy(deploy) => tell(ask::run(deploy, &registry)),
-        Command::Jobs(jobs) => tell(ask::run(jobs, &registry)),
+        Command::Jobs(jobs) => tell(jobs.check().and_then(|()| ask::run(jobs, &registry))),
         Command::Watch(watch) => command::watch::run(watch, &registry, arguments.json),
         Command::Txn(txn) => tell(ask::run(txn, &registry)),
         Command::Call(call) => tell(ask::run(call, &registry)),

@@ -31,7 +31,7 @@ pub(crate) struct DeployArguments {
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Action {
-    /// List changed thunks, stranded callers and jobs, index builds, migrations and one-way edits.
+    /// List changed thunks, stranded callers, jobs and actions, index builds, migrations and one-way edits.
     Plan,
 }
 

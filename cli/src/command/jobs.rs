@@ -1,5 +1,9 @@
 //! `jobs`: lists, retries and cancels scheduled transactions and actions.
 
+mod change;
+
+use std::collections::BTreeSet;
+
 use clap::{Args, ValueEnum};
 use plimsoll::Plimsoll;
 use plimsoll::action::{ACTIONS, ActionId, Pending};
@@ -9,19 +13,20 @@ use plimsoll::runtime::{ReadError, Snapshot};
 use plimsoll::schedule::{self, FAILURES, JOBS, Job, JobId};
 use plimsoll::table::TableKey;
 use plimsoll::time::Hlc;
-use plimsoll_core::internal::{Administer, actions};
+use plimsoll_core::internal::actions;
 use serde_json::{Value as Json, json};
 
 use super::{Answer, Failure};
 use crate::ask::Ask;
 use crate::ask::access::Access;
+use change::Change;
 
 const EXIT_STATUS: &str = "\
 Exit status:
   0  the jobs were listed, or all were changed
   1  the read or the transaction failed
   2  invalid arguments; nothing was sent
-  3  one of the jobs does not exist, or is to be retried and has not failed";
+  3  one of the jobs does not exist, or is to be retried and has not failed; or none has the name";
 
 /// List, retry or cancel scheduled transactions and actions.
 #[derive(Args)]
@@ -31,9 +36,12 @@ pub(crate) struct JobsArguments {
     #[arg(value_enum, default_value_t = Action::List)]
     action: Action,
     /// The jobs to retry or cancel, by the ids in the list.
-    #[arg(value_name = "ID", value_parser = job_id, required_if_eq_any = [("action", "retry"), ("action", "cancel")])]
+    #[arg(value_name = "ID", value_parser = job_id)]
     ids: Vec<JobId>,
-    /// List only the jobs that have failed, and actions that have failed for good or five times.
+    /// In place of ids: all actions of this name, or all jobs of the thunk of this name.
+    #[arg(long, value_name = "NAME", conflicts_with = "ids")]
+    name: Option<String>,
+    /// Take only the jobs that have failed, and actions that have failed for good or five times.
     #[arg(long, conflicts_with = "ids")]
     failed: bool,
     /// Maximum number of jobs to list. Those that have failed come first.
@@ -66,35 +74,33 @@ impl Ask for JobsArguments {
     }
 
     async fn ask(&self, database: &Plimsoll) -> Result<Answer, Failure> {
-        let (thunk, done, why_not) = match self.action {
-            Action::List if !self.ids.is_empty() => return Err(Failure::Usage("`jobs list` takes no ids".to_owned())),
-            Action::List => {
-                return self
-                    .list(database)
-                    .await
-                    .map_err(|error| Failure::Failed(error.to_string()));
-            }
-            Action::Retry => (Administer::Retry(self.ids.clone()), "retried", "no such job has failed"),
-            Action::Cancel => (
-                Administer::Cancel(self.ids.clone()),
-                "cancelled",
-                "there is no such job",
-            ),
+        let unread = |error: ReadError| Failure::Failed(error.to_string());
+        let change = match self.action {
+            Action::List => return self.list(database).await.map_err(unread),
+            Action::Retry => Change::Retry,
+            Action::Cancel => Change::Cancel,
         };
-        let count = database
-            .submit(&thunk)
-            .await
-            .map_err(|error| Failure::Failed(error.to_string()))?
-            .output;
-        let answer = Answer::new(format!("{count} {done}\n"), json!({ done: count }));
-        Ok(match self.ids.len() as u64 - count {
-            0 => answer,
-            left => answer.absent(format!("{left} not {done}: {why_not}")),
-        })
+        let Some(name) = &self.name else {
+            return Ok(change.by_ids(database, &self.ids).await);
+        };
+        change.by_name(database, name, self.failed).await.map_err(unread)
     }
 }
 
 impl JobsArguments {
+    /// Refuses what the parser cannot, before anything is sent.
+    pub(crate) fn check(&self) -> Result<(), Failure> {
+        let wrong = match self.action {
+            Action::List if !self.ids.is_empty() => "`jobs list` takes no ids",
+            Action::List if self.name.is_some() => "`--name` is for `jobs retry` and `jobs cancel`",
+            Action::Retry | Action::Cancel if self.ids.is_empty() && self.name.is_none() => {
+                "give the <ID> of each job, or --name"
+            }
+            _ => return Ok(()),
+        };
+        Err(Failure::Usage(wrong.to_owned()))
+    }
+
     async fn list(&self, database: &Plimsoll) -> Result<Answer, ReadError> {
         let (snapshot, mut all) = (database.snapshot(ReadMode::Strict).await?, Vec::new());
         let wanted = self.limit.saturating_add(1);
@@ -111,8 +117,12 @@ impl JobsArguments {
                 all.push((id, job, None));
             }
         }
-        let mut all = Vec::from_iter(all.into_iter().map(Listed::job));
-        all.extend(self.actions(&snapshot, wanted).await?);
+        let all = Vec::from_iter(all.into_iter().map(Listed::job));
+        let actions = self.actions(&snapshot, wanted).await?;
+        // An action whose `then` has refused an unknown outcome is a failed job too. It gets one line.
+        let kept = BTreeSet::from_iter(actions.iter().filter(|one| one.due.is_none()).map(|one| one.id.clone()));
+        let (refusals, mut all): (Vec<_>, Vec<_>) = all.into_iter().partition(|job| kept.contains(&job.id));
+        all.extend(actions);
         all.sort_by_key(|listed| (!listed.has_failed, listed.due));
         let has_more = all.len() > self.limit;
         all.truncate(self.limit);
@@ -120,7 +130,7 @@ impl JobsArguments {
         text.extend(has_more.then_some("there are more; raise --limit\n"));
         // Readers of `jobs` rely on fields that actions lack.
         let mut json = json!({ "jobs": [], "more": has_more });
-        for listed in all {
+        for listed in refusals.into_iter().take(self.limit).chain(all) {
             match &mut json[listed.list] {
                 Json::Array(list) => list.push(listed.json),
                 absent => *absent = json!([listed.json]),
@@ -156,6 +166,7 @@ impl JobsArguments {
 
 /// A job or an action as it is printed.
 struct Listed {
+    id: String,
     has_failed: bool,
     due: Option<Hlc>,
     line: String,
@@ -192,6 +203,7 @@ impl Listed {
             "error": error,
         });
         Self {
+            id: id.to_string(),
             has_failed: error.is_some(),
             due: Some(job.due),
             line: line(columns, error),
@@ -225,6 +237,7 @@ impl Listed {
             "error": action.error,
         });
         Self {
+            id: id.to_string(),
             has_failed: actions::is_failing(&action),
             due: action.due,
             line: line(columns, action.error),

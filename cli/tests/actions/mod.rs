@@ -71,9 +71,15 @@ async fn actions_are_listed_counted_restored_retried_and_cancelled() {
         (waits, fails) == (Some(waiting), Some(failed)) && late > Some(0.0)
     };
     until("the metrics count them", async || shows(2.0, 1.0).await).await;
-    assert_eq!(restored.asked(&[1], &["jobs", "retry", &id]).await, "1 retried\n");
+    let unknown = restored.ask(&[1], &["jobs", "retry", "--name", "mails"]).await;
+    assert_eq!(unknown.status.code(), Some(3));
+    let retried = restored.asked(&[1], &["jobs", "retry", "--name", "mail"]).await;
+    assert_eq!(retried, "1 retried\n");
     until("the mail waits again", async || shows(3.0, 0.0).await).await;
-    assert_eq!(restored.asked(&[1], &["jobs", "cancel", &id]).await, "1 cancelled\n");
+    assert_eq!(
+        restored.asked(&[1], &["jobs", "cancel", &id, &id]).await,
+        "1 cancelled\n"
+    );
     let left: Json = serde_json::from_str(&restored.asked(&[1], &["jobs", "--json"]).await).unwrap();
     assert!(
         left["actions"][0]["arguments"]["order"] == 7 && left["actions"][1].is_null(),

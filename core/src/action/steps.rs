@@ -45,8 +45,8 @@ pub enum Step {
     Finish(Report),
     /// The same, but `then` becomes a job. This keeps the result when `then` has aborted.
     Defer(Report),
-    /// Begins attempts at the first `count` candidates that are due, with short leases. This and the
-    /// following steps need level 6.
+    /// Begins attempts at the first `count` candidates that are due, with short leases. This and
+    /// the following steps need level 6.
     Take {
         /// They lie in one group. A scan of the queue would involve all groups.
         candidates: Vec<ActionId>,

@@ -1,5 +1,5 @@
-//! The totals of the attempts at actions. They are stored, because workers may run in processes that
-//! nobody scrapes.
+//! The totals of the attempts at actions. They are stored, because workers may run in processes
+//! that nobody scrapes.
 
 use std::collections::BTreeMap;
 

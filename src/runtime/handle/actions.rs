@@ -104,9 +104,9 @@ impl<S: Send + Sync + 'static> ActionWorker<S> {
         self
     }
 
-    /// Works until its handle is [shut down](Plimsoll::shutdown). That gives the running attempts ten
-    /// seconds to finish, and waits for their reports. Dropping the future drops them at once, and
-    /// they are then repeated like those of a process that has crashed.
+    /// Works until its handle is [shut down](Plimsoll::shutdown). That gives the running attempts
+    /// ten seconds to finish, and waits for their reports. Dropping the future drops them at once,
+    /// and they are then repeated like those of a process that has crashed.
     ///
     /// # Errors
     ///

@@ -50,8 +50,8 @@ impl Plimsoll {
 
     /// Shuts down the replicas of this process: they take nothing new, finish what they have,
     /// flush it and stop. The next start has nothing to replay. Other handles get errors from then
-    /// on. Before that, its [workers](crate::runtime::ActionWorker::run) get up to twelve seconds to
-    /// finish and report their attempts.
+    /// on. Before that, its [workers](crate::runtime::ActionWorker::run) get up to twelve seconds
+    /// to finish and report their attempts.
     ///
     /// Replicas elsewhere go on; this handle only closes its connections to them, and its clones
     /// get the same errors as if they had stopped. Outside of a tokio runtime the call does not

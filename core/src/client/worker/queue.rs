@@ -174,8 +174,8 @@ impl Queue {
         !self.spread.is_empty() || !self.alone.is_empty()
     }
 
-    /// Forgets candidates that are too old. Those that wait to run alone stay until the next survey,
-    /// or the worker would never become empty for them.
+    /// Forgets candidates that are too old. Those that wait to run alone stay until the next
+    /// survey, or the worker would never become empty for them.
     pub(super) fn expire(&mut self, now: Monotonic) {
         if now.since(self.surveyed) > SURVEY_LASTS {
             self.ordinary = Candidates::default();

@@ -79,3 +79,9 @@ groups:
         expr: plimsoll_jobs_failed > 0 or plimsoll_jobs_late_seconds > 60
         for: 10m
         annotations: { summary: "Scheduled transactions or actions have failed or are late: `plimsoll jobs` lists them" }
+      - alert: PlimsollFeedBehind
+        expr: >-
+          max by (table, feed) (plimsoll_feed_lag_seconds) > 3600
+          or min by (table, feed) (plimsoll_feed_lapse_seconds) < 2 * 86400
+        for: 10m
+        annotations: { summary: "The consumer of feed {{ $labels.feed }} has stopped or is an hour behind: `plimsoll tables` says when the feed lapses" }

@@ -21,6 +21,7 @@
 
 mod aborts;
 mod access;
+mod actions;
 mod arguments;
 mod batch;
 mod bodies;
@@ -31,6 +32,7 @@ mod connections;
 mod data;
 mod dry_run;
 mod exact;
+mod feed_lags;
 mod feeds;
 mod figures;
 mod flight;

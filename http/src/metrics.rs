@@ -11,8 +11,10 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use plimsoll::Plimsoll;
 use plimsoll::driver::GroupStatus;
 use plimsoll::id::NodeId;
+use plimsoll::protocol::ReadMode;
 use plimsoll::role::ClientName;
 use plimsoll::runtime::{BuildStatus, HealingStatus};
 use plimsoll::runtime::{CodeStatus, Health, Latencies, ProcessStatus, Queue, ReplicaStatus, Stages};
@@ -25,10 +27,11 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::connections::StreamQuota;
-use crate::{Door, health, shown};
+use crate::jobs::{Backlog, READ_WITHIN};
+use crate::{Door, feed_lags, health, shown};
 
 type Labels = Vec<(&'static str, String)>;
 
@@ -266,7 +269,7 @@ pub(crate) async fn metrics(State(door): State<Arc<Door>>, streams: StreamQuota)
         &door.database.builds_of(Vec::from_iter(code.into_keys())).await,
     );
     crate::tables::register(&mut registry, &door.database).await;
-    crate::jobs::register(&mut registry, &door.database).await;
+    register_backlogs(&mut registry, &door.database).await;
     register_limits(&mut registry, &door, &streams);
     let text = text(registry, &nodes, &door.requests);
     (
@@ -276,6 +279,24 @@ pub(crate) async fn metrics(State(door): State<Arc<Door>>, streams: StreamQuota)
         )],
         text,
     )
+}
+
+/// Jobs, actions and feeds are stored, so their metrics are left out while they cannot be read.
+async fn register_backlogs(registry: &mut Registry, database: &Plimsoll) {
+    let end = Instant::now() + READ_WITHIN;
+    let Ok(Ok(snapshot)) = timeout_at(end, database.snapshot(ReadMode::Snapshot)).await else {
+        return;
+    };
+    let (backlog, feeds) = tokio::join!(
+        timeout_at(end, Backlog::read(&snapshot)),
+        timeout_at(end, feed_lags::read(database, &snapshot))
+    );
+    if let Ok(Ok(backlog)) = backlog {
+        backlog.register(registry);
+    }
+    if let Ok(Ok(feeds)) = feeds {
+        feed_lags::register(registry, &feeds);
+    }
 }
 
 /// The limits of this server, which are not those of any replica.

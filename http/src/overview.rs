@@ -1,5 +1,5 @@
-//! `GET /status/cluster`: every member, the last backup, the tables and the schedule. The status
-//! page is drawn from it.
+//! `GET /status/cluster`: every member, the last backup, the tables, the schedule and the feeds.
+//! The status page is drawn from it.
 //!
 //! It needs no token, so it has names and counts, but no key, value or error text of a transaction.
 
@@ -12,16 +12,18 @@ use futures_util::future::join_all;
 use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
 use plimsoll::protocol::{ReadMode, Scan};
-use plimsoll::runtime::{Distant, Latencies, NodeReport, ReadError, ReplicaStatus, Snapshot};
+use plimsoll::runtime::{Distant, Latencies, NodeReport, ReadError, ReplicaStatus};
 use plimsoll::schedule::FAILURES;
 use plimsoll::table::catalog::{self, TABLES, TableState};
+use plimsoll_core::internal::feeds::FeedLag;
 use plimsoll_core::internal::figures;
 use plimsoll_core::internal::handle::Handle;
 use serde_json::{Value as Json, json};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use crate::{Door, health, shown};
+use crate::jobs::Backlog;
+use crate::{Door, feed_lags, health, shown};
 
 /// How long a member, or a read of the catalog, may take. A first request needs a handshake, which
 /// takes two round trips between regions.
@@ -30,9 +32,8 @@ const TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Requests share an answer for this long, so no number of viewers costs the other members more.
 const REUSED_FOR: Duration = Duration::from_millis(500);
 
-/// How many registered tables are listed, and how many failed jobs are read.
+/// How many registered tables are listed.
 const TABLES_MAX: usize = 200;
-const FAILURES_MAX: usize = 20;
 
 type Reports = BTreeMap<NodeId, Result<NodeReport, String>>;
 
@@ -51,9 +52,10 @@ pub(crate) async fn cluster(State(door): State<Arc<Door>>) -> axum::Json<Json> {
 }
 
 async fn overview(database: &Plimsoll) -> Json {
-    let (reports, contents, is_half_restored) = tokio::join!(
+    let (reports, contents, feeds, is_half_restored) = tokio::join!(
         reports(database),
         timeout(TIMEOUT, contents(database)),
+        timeout(TIMEOUT, feeds(database)),
         health::is_half_restored(database)
     );
     let answered: Vec<ReplicaStatus> = reports.values().flatten().map(|report| report.status.clone()).collect();
@@ -74,7 +76,7 @@ async fn overview(database: &Plimsoll) -> Json {
     let bounds_ms = bounds
         .by_bound()
         .filter_map(|(bound, _)| Some(bound?.as_secs_f64() * 1e3));
-    let (tables, schedule) = contents.ok().and_then(Result::ok).unzip();
+    let (tables, backlog) = contents.ok().and_then(Result::ok).unzip();
     json!({
         "asked": database.asked_nodes().iter().map(|node| node.number()).collect::<Vec<_>>(),
         "now_ms": answered.iter().map(|status| status.now.unix_millis()).max(),
@@ -83,7 +85,9 @@ async fn overview(database: &Plimsoll) -> Json {
         "backed_up_ms": backups.max().map(|unix_s| unix_s.saturating_mul(1_000)),
         "restoring": is_half_restored,
         "tables": tables,
-        "schedule": schedule,
+        "schedule": backlog.as_ref().map(Backlog::schedule_json),
+        "actions": backlog.as_ref().map(Backlog::actions_json),
+        "feeds": feeds.ok().and_then(Result::ok),
         "functions": functions.iter().map(figures::shown).collect::<Vec<_>>(),
     })
 }
@@ -139,7 +143,7 @@ fn member(report: &NodeReport, answered: &[ReplicaStatus], distant: &[Distant]) 
 }
 
 /// The registered tables and the schedule. A snapshot read needs no majority, and wakes no idle node.
-async fn contents(database: &Plimsoll) -> Result<(Vec<Json>, Json), ReadError> {
+async fn contents(database: &Plimsoll) -> Result<(Vec<Json>, Backlog), ReadError> {
     let snapshot = database.snapshot(ReadMode::Snapshot).await?;
     let (mut tables, mut registered) = (
         Vec::new(),
@@ -149,7 +153,7 @@ async fn contents(database: &Plimsoll) -> Result<(Vec<Json>, Json), ReadError> {
         let has_failed = !state.is_settled() && snapshot.row(FAILURES, catalog::job_of(&name)).await?.is_some();
         tables.push(table(&name, &state, has_failed));
     }
-    Ok((tables, schedule(&snapshot).await?))
+    Ok((tables, Backlog::read(&snapshot).await?))
 }
 
 fn table(name: &str, state: &TableState, has_failed: bool) -> Json {
@@ -165,12 +169,15 @@ fn table(name: &str, state: &TableState, has_failed: bool) -> Json {
     })
 }
 
-async fn schedule(snapshot: &Snapshot) -> Result<Json, ReadError> {
-    let backlog = crate::jobs::read(snapshot, FAILURES_MAX).await?;
-    Ok(json!({
-        "waiting": backlog.waiting,
-        "next_due_ms": backlog.next_due.map(|due| due.unix_millis()),
-        "more_failed": backlog.failed.values().sum::<usize>() == FAILURES_MAX,
-        "failed": backlog.failed,
-    }))
+async fn feeds(database: &Plimsoll) -> Result<Vec<Json>, ReadError> {
+    let snapshot = database.snapshot(ReadMode::Snapshot).await?;
+    let shown = |feed: &FeedLag| {
+        json!({
+            "table": feed.name.table,
+            "name": feed.name.feed,
+            "lag_ms": feed.lag.as_millis() as u64,
+            "lapses_in_ms": feed.lapses_in.as_millis() as u64,
+        })
+    };
+    Ok(feed_lags::read(database, &snapshot).await?.iter().map(shown).collect())
 }

@@ -4,6 +4,7 @@
 
 mod arguments;
 mod batch;
+mod effects;
 mod figures;
 mod grouped;
 mod guards;
@@ -417,7 +418,7 @@ async fn operators_see_health_status_and_metrics_without_a_token() {
         include_str!("../../packaging/alerts.yaml")
     );
     let words = asking.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-    // A database in memory has none of these.
+    // A new database in memory has none of these.
     let elsewhere = [
         "backup",
         "build_active",
@@ -425,6 +426,7 @@ async fn operators_see_health_status_and_metrics_without_a_token() {
         "certificate",
         "clock",
         "disk_free",
+        "feed",
         "table",
     ];
     let needs_groups = |word: &str| word.starts_with("plimsoll_group_") && shape::groups() == 1;

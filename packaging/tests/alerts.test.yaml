@@ -297,3 +297,30 @@ tests:
       - expr: count_over_time(ALERTS{alertname="PlimsollJobsStuck",alertstate="firing"}[30m])
         eval_time: 30m
         exp_samples: []
+  - name: FeedBehind fires while changes wait
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_feed_lag_seconds{table="t",feed="f"}', values: 3000+60x30 }
+      - { series: 'plimsoll_feed_lapse_seconds{table="t",feed="f"}', values: 601800-60x30 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PlimsollFeedBehind",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ value: 1 }]
+  - name: FeedBehind fires before the feed of a quiet table lapses
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_feed_lag_seconds{table="t",feed="f"}', values: 0x30 }
+      - { series: 'plimsoll_feed_lapse_seconds{table="t",feed="f"}', values: 173400-60x30 }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PlimsollFeedBehind",alertstate="firing"})
+        eval_time: 30m
+        exp_samples: [{ value: 1 }]
+  - name: FeedBehind ignores a consumer that starts over
+    interval: 1m
+    input_series:
+      - { series: 'plimsoll_feed_lag_seconds{table="t",feed="f"}', values: 0 60 120 0x27 }
+      - { series: 'plimsoll_feed_lapse_seconds{table="t",feed="f"}', values: 604800 0 0 604800x27 }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="PlimsollFeedBehind",alertstate="firing"}[30m])
+        eval_time: 30m
+        exp_samples: []

@@ -1,6 +1,6 @@
 //! `tables`: the tables of a database, and the check of their indexes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use plimsoll::schedule::FAILURES;
 use plimsoll::table::catalog::{self, TABLES, TableState};
 use plimsoll::table::{KeyType, name_in, range_of};
 use plimsoll::thunk::Registry;
+use plimsoll_core::internal::feeds::{FeedLag, feeds, lags};
 use plimsoll_core::internal::has_failed;
 use serde_json::{Value as Json, json};
 use tokio::time::timeout;
@@ -31,7 +32,7 @@ Exit status:
 /// Looking for tables among raw keys ends after so many reads.
 const READS_MAX: usize = 2_000;
 
-/// List tables with their types, indexes, builds and migrations.
+/// List tables with their types, indexes, builds, migrations and feeds.
 #[derive(Args)]
 #[command(after_help = EXIT_STATUS)]
 pub(crate) struct TablesArguments {
@@ -49,14 +50,34 @@ struct Listed {
     fields: Vec<String>,
     state: Option<TableState>,
     failure: Option<String>,
+    feeds: Vec<FeedLag>,
 }
 
 impl TablesArguments {
     pub(crate) fn run(&self, thunks: &Registry) -> Result<Answer, Failure> {
         self.source.with(thunks, async |database| match &self.check {
             Some(table) => check(database, table).await,
-            None => list(database).await.map_err(|error| Failure::Failed(error.to_string())),
+            None => self
+                .list(database)
+                .await
+                .map_err(|error| Failure::Failed(error.to_string())),
         })
+    }
+
+    async fn list(&self, database: &Plimsoll) -> Result<Answer, ReadError> {
+        let snapshot = database.snapshot(ReadMode::Strict).await?;
+        let mut tables = all_tables(&snapshot).await?;
+        // A directory is read through a rebuilt copy, in which every feed starts over.
+        if self.source.folder.is_none() {
+            let mut names = BTreeSet::from_iter(tables.keys().cloned());
+            names.extend(feeds(&database.registry()).map(|(_, table)| table.to_owned()));
+            for feed in lags(names, snapshot.at(), |query| snapshot.read(query)).await? {
+                tables.entry(feed.name.table.clone()).or_default().feeds.push(feed);
+            }
+        }
+        let text: String = tables.iter().map(|(name, listed)| listed.text(name)).collect();
+        let all: Vec<Json> = tables.iter().map(|(name, listed)| listed.json(name)).collect();
+        Ok(Answer::new(text, json!({ "tables": all })))
     }
 }
 
@@ -100,9 +121,8 @@ pub(super) async fn with_failed_builds(mut answer: Answer, database: &Plimsoll) 
     ))
 }
 
-async fn list(database: &Plimsoll) -> Result<Answer, ReadError> {
-    let snapshot = database.snapshot(ReadMode::Strict).await?;
-    let mut tables = with_rows(&snapshot).await?;
+async fn all_tables(snapshot: &Snapshot) -> Result<BTreeMap<String, Listed>, ReadError> {
+    let mut tables = with_rows(snapshot).await?;
     let mut registered = snapshot.rows(TABLES, Scan::forward(TABLES.all(), usize::MAX));
     while let Some((name, state)) = registered.next().await? {
         let failure = snapshot.row(FAILURES, catalog::job_of(&name)).await?;
@@ -115,9 +135,7 @@ async fn list(database: &Plimsoll) -> Result<Answer, ReadError> {
             .map_or(std::mem::take(&mut listed.fields), fields_of);
         (listed.state, listed.failure) = (Some(state), failure.map(|failure| failure.error));
     }
-    let text: String = tables.iter().map(|(name, listed)| listed.text(name)).collect();
-    let all: Vec<Json> = tables.iter().map(|(name, listed)| listed.json(name)).collect();
-    Ok(Answer::new(text, json!({ "tables": all })))
+    Ok(tables)
 }
 
 /// The users' tables that have rows, found by reading the first row of each.
@@ -186,6 +204,7 @@ impl Listed {
             }
         }
         lines.extend(self.failure.iter().map(|error| format!("failed: {error}")));
+        lines.extend(self.feeds.iter().map(feed_line));
         lines.iter().fold(format!("{name}\n"), |mut text, line| {
             let _ = writeln!(text, "  {}", line.replace(char::is_control, " "));
             text
@@ -205,6 +224,25 @@ impl Listed {
             json["migrations"] = migrations.collect();
             json["failure"] = json!(self.failure);
         }
+        if !self.feeds.is_empty() {
+            json["feeds"] = self.feeds.iter().map(feed_json).collect();
+        }
         json
     }
+}
+
+fn feed_line(feed: &FeedLag) -> String {
+    let lapse = match feed.lapses_in.as_secs() {
+        0 => "lapsed, so it starts over".to_owned(),
+        seconds => format!("lapses in {} h {} min", seconds / 3_600, seconds / 60 % 60),
+    };
+    format!("feed {}: lag {} s, {lapse}", feed.name.feed, feed.lag.as_secs())
+}
+
+fn feed_json(feed: &FeedLag) -> Json {
+    json!({
+        "name": feed.name.feed,
+        "lag_ms": feed.lag.as_millis() as u64,
+        "lapses_in_ms": feed.lapses_in.as_millis() as u64,
+    })
 }

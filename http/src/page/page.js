@@ -37,6 +37,11 @@
  *   next_due_ms: number | null,
  * }} Schedule
  * @typedef {{
+ *   name: string, waiting: number, running: number, failed: number, more_failed: boolean, late_ms: number,
+ *   attempts: { succeeded: number, failed: number, lost: number, time_ms: number },
+ * }} Action
+ * @typedef {{ name: string, table: string, lag_ms: number, lapses_in_ms: number }} Feed
+ * @typedef {{
  *   name: string, kind: "thunk" | "query", version: number | null, calls: number, aborts: number,
  *   panics: number, time_ms: number, highest_cost: number, cost_limit: number, costly: boolean,
  *   subscribers: number,
@@ -45,6 +50,7 @@
  *   asked: number[], now_ms: number | null, nodes: (Member | Silent)[], restoring: boolean,
  *   latency_bounds_ms: number[], backed_up_ms: number | null,
  *   tables: Table[] | null, schedule: Schedule | null, functions?: Figures[],
+ *   actions: Action[] | null, feeds: Feed[] | null,
  * }} Cluster
  * @typedef {{ before: Member, after: Member }} Interval
  * @typedef {Record<string, number | null>} Sample
@@ -56,6 +62,9 @@ const CHART_SECONDS = 180;
 const LAG_MS_MAX = 1000;
 const CLOCK_MS_MAX = 250;
 const OVERDUE_MS = 10_000;
+// The same as in the alert PlimsollFeedBehind.
+const FEED_LAG_MS_MAX = 3_600_000;
+const FEED_LAPSE_MS_MIN = 2 * 86_400_000;
 // A node judges its disk by the size of its own data, so a small one says little while other files
 // fill the disk.
 const DISK_BYTES_MIN = 256 * 2 ** 20;
@@ -214,10 +223,55 @@ function* problems(cluster) {
     const advice = "Make it touch fewer rows, since it aborts beyond the limit.";
     yield ["warn", `A call of ${name} has passed half of its cost limit. ${advice}`];
   }
+  yield* backlogProblems(cluster);
+}
+
+/**
+ * The jobs by their thunks. The schedule also counts the actions, which have a table of their own.
+ * @param {Cluster} cluster
+ */
+function jobsOf({ schedule, actions }) {
+  const waiting = new Map(Object.entries(schedule?.waiting ?? {}));
+  const failed = new Map(Object.entries(schedule?.failed ?? {}));
+  const thunks = new Set([...waiting.keys(), ...failed.keys()]);
+  for (const { name } of actions ?? []) thunks.delete(`action ${name}`);
+  return [...thunks].sort().map((name) => ({
+    name,
+    waiting: waiting.get(name) ?? 0,
+    failed: failed.get(name) ?? 0,
+    more_failed: schedule?.more_failed ?? false,
+  }));
+}
+
+/** @type {(counted: { failed: number, more_failed: boolean }) => string} */
+const failures = ({ failed, more_failed }) => count(failed) + (failed && more_failed ? " or more" : "");
+
+/**
+ * @param {Cluster} cluster
+ * @returns {Generator<[Tone, string]>}
+ */
+function* backlogProblems(cluster) {
+  const actions = cluster.actions ?? [];
+  const retry = "`plimsoll jobs --failed` says why, and `plimsoll jobs retry --name NAME` runs them again.";
+  for (const job of jobsOf(cluster).filter(({ failed }) => failed)) {
+    yield ["warn", `Jobs of ${job.name} have failed (${failures(job)}). ${retry}`];
+  }
+  for (const action of actions.filter(({ failed }) => failed)) {
+    yield ["warn", `Actions ${action.name} have failed (${failures(action)}). ${retry}`];
+  }
+  const advice = "Check that the cluster commits, and that workers run and keep up.";
+  const late = actions.filter(({ late_ms }) => late_ms > OVERDUE_MS);
+  for (const { name, late_ms } of late) {
+    yield ["warn", `An action ${name} is ${duration(late_ms)} overdue. ${advice}`];
+  }
   const overdue = (cluster.now_ms ?? 0) - (cluster.schedule?.next_due_ms ?? Infinity);
-  if (overdue > OVERDUE_MS) {
-    const advice = "Check that the cluster commits, and that workers run and keep up.";
+  if (overdue > OVERDUE_MS && !late.length) {
     yield ["warn", `A job or action is ${duration(overdue)} overdue. ${advice}`];
+  }
+  for (const { name, lag_ms: lag, lapses_in_ms: left } of cluster.feeds ?? []) {
+    if (lag <= FEED_LAG_MS_MAX && left >= FEED_LAPSE_MS_MIN) continue;
+    const lapse = left ? `lapses in ${duration(left)}` : "must start over";
+    yield ["warn", `Feed ${name} lags by ${duration(lag)}, and ${lapse}. Check that its consumer runs and keeps up.`];
   }
 }
 
@@ -362,19 +416,36 @@ function drawFunctions({ functions = [] }) {
 }
 
 /** @param {Cluster} cluster */
-function drawSchedule({ schedule, now_ms: now }) {
-  const waiting = new Map(Object.entries(schedule?.waiting ?? {}));
-  const failed = new Map(Object.entries(schedule?.failed ?? {}));
-  const rows = [...new Set([...waiting.keys(), ...failed.keys()])].sort().map((thunk) => {
-    const failures = failed.get(thunk);
-    const text = failures ? `${failures}${schedule?.more_failed ? " or more" : ""}` : "0";
-    const cells = [cell(thunk), cell(count(waiting.get(thunk) ?? 0))];
-    return make("tr", "", ...cells, cell(text, failures ? "bad" : ""));
-  });
+function drawSchedule(cluster) {
+  const { schedule, now_ms: now } = cluster;
+  const rows = jobsOf(cluster).map((job) =>
+    make("tr", "", cell(job.name), cell(count(job.waiting)), cell(failures(job), job.failed ? "bad" : "")),
+  );
   fill("schedule", rows);
   const due = schedule?.next_due_ms == null || now === null ? null : schedule.next_due_ms - now;
   byId("due").textContent =
     due === null ? "" : due > 0 ? `the next is due in ${duration(due)}` : "the next is due now";
+}
+
+/** @param {Action} action */
+function actionRow(action) {
+  const { succeeded, failed, lost, time_ms: time } = action.attempts;
+  const cells = [
+    cell(action.name),
+    cell(count(action.waiting)),
+    cell(count(action.running)),
+    cell(failures(action), action.failed ? "bad" : ""),
+    cell(action.late_ms ? duration(action.late_ms) : "–", action.late_ms > OVERDUE_MS ? "warn" : ""),
+    ...[succeeded, failed, lost].map((attempts) => cell(count(attempts))),
+    cell(succeeded + failed ? duration(time / (succeeded + failed)) : "–"),
+  ];
+  return make("tr", "", ...cells);
+}
+
+/** @param {Feed} feed */
+function feedRow({ name, table, lag_ms: lag, lapses_in_ms: left }) {
+  const lapse = cell(left ? duration(left) : "lapsed", left < FEED_LAPSE_MS_MIN ? "warn" : "");
+  return make("tr", "", cell(name), cell(table), cell(duration(lag), lag > FEED_LAG_MS_MAX ? "warn" : ""), lapse);
 }
 
 /** @param {Member[]} members */
@@ -576,6 +647,8 @@ async function poll(earlier) {
   drawBackup(cluster);
   drawTables(cluster);
   drawSchedule(cluster);
+  fill("actions", cluster.actions?.map(actionRow) ?? []);
+  fill("feeds", cluster.feeds?.map(feedRow) ?? []);
   drawFunctions(cluster);
   drawSlowest(members);
 }

@@ -102,4 +102,22 @@ def test_tables_and_schedules_are_shown_and_their_names_stay_text(page):
     expect(page.locator("#tables .bad")).to_have_text("users.by-email: failed")
     problem(page, "users failed")
     expect(page.locator("#schedule td")).to_have_text(["<b>remind</b> v1", "2", "1"])
+    expect(page.locator("#problems")).to_contain_text("Jobs of <b>remind</b> v1 have failed (1)")
+    page.unroute_all(behavior="wait")
+
+
+def test_failed_actions_and_a_feed_that_lags_raise_warnings_with_their_names(page):
+    # Tests in `effects/mod.rs` pin this file to real answers.
+    contents = json.loads(Path(__file__).with_name("effects.json").read_text())
+    page.route("**/cluster", lambda route: route.fulfill(json=route.fetch().json() | contents))
+    mails = ["<b>mail</b>", "0", "1", "2", "–", "0", "2", "0", "15 ms"]
+    expect(page.locator("#actions tr").first.locator("td")).to_have_text(mails)
+    expect(page.locator("#feeds td")).to_have_text(['"copy"', "notes", "3 hours", "6 days"])
+    warnings = [
+        "Actions <b>mail</b> have failed (2)",
+        "Actions charge have failed (3)",
+        "An action ship is 3 min overdue",
+        'Feed "copy" lags by 3 hours, and lapses in 6 days',
+    ]
+    expect(page.locator("#problems .warn")).to_contain_text(warnings)
     page.unroute_all(behavior="wait")

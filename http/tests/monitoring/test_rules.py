@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import os
 import re
 import subprocess
 from pathlib import Path
@@ -190,3 +191,27 @@ def test_a_job_without_its_thunk_raises_an_alert(cluster, prometheus, tmp_path):
     export.write_text(f'{{"key": {{"hex": "{key.hex()}"}}, "value": {{"hex": "{job.hex()}"}}}}')
     run(*cluster.command("import", str(export)))
     prometheus.fires("JobsStuck")
+
+
+def test_a_feed_whose_consumer_has_been_away_for_hours(tmp_path, shims):
+    def post(path, **body):
+        code, answer = cluster.request(0, "POST", f"/v1/{path}", json.dumps(body).encode())
+        assert code == 200, answer
+        return json.loads(answer)
+
+    with Harmable(tmp_path, shims, size=1, binary=os.environ["FORUM"]) as cluster:
+        while not (batch := post("feeds/board/next", mark=None)["batch"]):
+            pass
+        post("feeds/board/acknowledge", mark=batch["mark"])
+        post("call/forum.pin", ids=[1], text="closed", seconds=86_400)
+        assert re.search(r"feed board: lag \d+ s, lapses in 16[78] h", run(*cluster.command("tables")))
+        tables = json.loads(run(*cluster.command("tables", "--json")))["tables"]
+        [feed] = [feed for table in tables for feed in table.get("feeds", [])]
+        assert feed["name"] == "board" and feed["lag_ms"] > 0 and feed["lapses_in_ms"] > 6e8
+        # A running node would not follow such a step of its clock.
+        cluster.processes[0].terminate()
+        cluster.processes[0].wait()
+        cluster.harm(0, "clock", 2 * 3_600_000)
+        offset = cluster.path(tmp_path, "clock", 0)
+        cluster.restart(0, LD_PRELOAD=shims, CLOCK_OFFSET_FILE=str(offset))
+        Prometheus(tmp_path, cluster.urls).fires("FeedBehind")

@@ -30,6 +30,9 @@ enum Command {
     Node {
         #[arg(value_parser = clap::value_parser!(u16).range(1..=3))]
         number: u16,
+        /// Where to serve the node's status page and metrics.
+        #[arg(long)]
+        status: Option<SocketAddr>,
     },
     /// Serve the page from the cluster.
     Web,
@@ -54,7 +57,7 @@ async fn run(arguments: Arguments) -> Result<()> {
     let terminated = terminated()?;
     let database = match arguments.command {
         None => open_embedded().await?,
-        Some(Command::Node { number }) => open_node(number).await?,
+        Some(Command::Node { number, .. }) => open_node(number).await?,
         Some(_) => connect().await?,
     };
     let result = tokio::select! {
@@ -84,10 +87,18 @@ async fn work(database: &Plimsoll, arguments: Arguments) -> Result<()> {
         None | Some(Command::Web) => {
             let listener = TcpListener::bind(arguments.listen).await?;
             println!("the shop is at http://{}", listener.local_addr()?);
+            // In a task of its own, which outlives a signal, so that the shutdown lets its charges finish.
+            let worker = tokio::spawn(database.worker(Provider::default()).action::<Charge>().run());
             tokio::select! {
                 served = axum::serve(listener, web::router(database.clone())) => served?,
-                worked = database.worker(Provider::default()).action::<Charge>().run() => worked?,
+                worked = worker => worked??,
             }
+        }
+        Some(Command::Node {
+            status: Some(address), ..
+        }) => {
+            let router = plimsoll_http::router(database.clone(), plimsoll_http::Access::Closed);
+            plimsoll_http::serve(TcpListener::bind(address).await?, router).await?;
         }
         Some(Command::Node { .. }) => std::future::pending().await,
         Some(Command::Buy { seat, customer }) => {

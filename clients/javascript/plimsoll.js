@@ -267,46 +267,57 @@ push(now-winner.began);return await winner.result}if(!(now<end)||closed?.aborted
 const target=targets.reduce((best,other)=>other.due<best.due?other:best);const due=Math.max(nextStart,
 target.due);if(due<=now){void start(target,now);continue}await new Promise(resolve=>{const timer=setTimeout(
 resolve,Math.min(due,end)-now);wake=()=>{clearTimeout(timer);resolve()}})}}finally{closed?.removeEventListener(
-"abort",onClosed);for(const control of running)control.abort()}}};var LIST_LENGTH_MAX=1e3;var LIST_CHARACTERS_MAX=1<<20;var SHRINK_AFTER_MS=1e3;var STARTING_MS=1e3;var PAUSE_MAX_MS2={
-allFailed:2e3,someServed:3e4};var Subscription=class{item;path;update={output:void 0,error:void 0,at:void 0,
-isConnected:false};failure;hasEnded=false;result;#notify;constructor(name,args,notify){const text=stringify2(
-args)??"{}";this.item=`{"query":${JSON.stringify(name)},"arguments":${text}}`;this.path=`/v1/live/${encodeURIComponent(
-name)}?args=${encodeURIComponent(text)}`;this.#notify=notify}onResult(said){const error=said.outcome===
-"aborted"?new Aborted(409,said):void 0;const result=stringify2([said.output,said.reason,said.detail]);
-if(this.update.isConnected&&result===this.result)return;this.result=result;this.#publish({output:said.
-output,error,at:said.at,isConnected:true})}onFailure(failure){this.failure=failure;this.hasEnded=isFinal(
-failure);const isKnown=!this.update.isConnected&&this.update.error!==void 0;if(this.hasEnded||!isKnown)
-this.#publish({...this.update,error:failure,isConnected:false})}#publish(update){this.update=update;
-try{this.#notify()}catch(error){queueMicrotask(()=>{throw error})}}};var Stream=class{#link;#list=new Set;#characters=0;#control;#unanswered=new Set;#progressAt=0;#reopenAt=Infinity;#timer;#pauseMs=0;#failedAt=-Infinity;#failed=new Set;#wasListServed=false;constructor(link){
-this.#link=link}hasRoomFor({item}){const{size}=this.#list;return size===0||size<LIST_LENGTH_MAX&&this.#characters+
-item.length<=LIST_CHARACTERS_MAX}add(subscription){this.#list.add(subscription);this.#characters+=subscription.
-item.length;this.#reopenIn(0)}remove(subscription){if(!this.#list.delete(subscription))return;this.#characters-=
-subscription.item.length;this.#unanswered.delete(subscription);if(this.#list.size===0)this.#close();else
-this.#reopenIn(subscription.hasEnded?Infinity:SHRINK_AFTER_MS)}#close(){this.#control?.abort();this.#reopenAt=
+"abort",onClosed);for(const control of running)control.abort()}}};var Subscription=class{item;path;update={output:void 0,error:void 0,at:void 0,isConnected:false};failure;hasEnded=false;result;eventLength=0;#notify;constructor(name,args,notify){
+const text=stringify2(args)??"{}";this.item=`{"query":${JSON.stringify(name)},"arguments":${text}}`;
+this.path=`/v1/live/${encodeURIComponent(name)}?args=${encodeURIComponent(text)}`;this.#notify=notify}get weight(){
+return this.item.length+this.eventLength}onResult(said){const error=said.outcome==="aborted"?new Aborted(
+409,said):void 0;const result=stringify2([said.output,said.reason,said.detail]);if(this.update.isConnected&&
+result===this.result)return;this.result=result;this.#publish({output:said.output,error,at:said.at,isConnected:true})}onFailure(failure){
+this.failure=failure;this.hasEnded=isFinal(failure);const isKnown=!this.update.isConnected&&this.update.
+error!==void 0;if(this.hasEnded||!isKnown)this.#publish({...this.update,error:failure,isConnected:false})}#publish(update){
+this.update=update;try{this.#notify()}catch(error){queueMicrotask(()=>{throw error})}}};var LIST_LENGTH_MAX=1e3;var LIST_CHARACTERS_MAX=1<<20;var SHRINK_AFTER_MS=1e3;var STARTING_MS=1e3;var PAUSE_MAX_MS2={
+allFailed:2e3,someServed:3e4};var REFUSALS_MAX=3;var Stream=class{credit=0;#link;#pool;#list=new Set;#characters=0;#weight=0;#stopped={
+count:0,weight:0};#control;#unanswered=new Set;#progressAt=0;#reopenAt=Infinity;#timer;#pauseMs=0;#failedAt=-Infinity;#failed=new Set;#refusals=0;constructor(link,pool){
+this.#link=link;this.#pool=pool}get size(){return this.#list.size}get weight(){return this.#weight}get isDue(){
+return this.#reopenAt<=performance.now()}hasRoomFor({item}){return this.#fits(1,item.length)}canAbsorb(other){
+return other!==this&&this.#fits(other.size,other.#characters)}#fits(count,characters){return this.size+
+count<=LIST_LENGTH_MAX&&this.#characters+characters<=LIST_CHARACTERS_MAX}add(subscription){this.#enlist(
+subscription);this.reopen()}#enlist(subscription){this.#list.add(subscription);this.#characters+=subscription.
+item.length;this.#weight+=subscription.weight}absorb(other){for(const subscription of other.#list){if(!subscription.
+hasEnded)this.#enlist(subscription)}other.#list.clear();other.#close();this.reopen()}remove(subscription){
+if(!this.#list.delete(subscription))return false;this.#characters-=subscription.item.length;this.#weight-=
+subscription.weight;this.#unanswered.delete(subscription);if(this.#list.size===0)this.#close();else if(subscription.
+hasEnded)this.#reopenIn(Infinity);else{this.#stopped.count++;this.#waste(subscription.weight)}return true}#waste(weight){
+this.#stopped.weight+=weight;const isWorthwhile=2*this.#stopped.weight>=this.#weight||this.#stopped.
+count>=this.size;this.#reopenIn(isWorthwhile?SHRINK_AFTER_MS:Infinity)}shrink(){if(this.#stopped.count>
+0)this.#reopenIn(SHRINK_AFTER_MS)}reopen(){this.#reopenIn(0)}#close(){this.#control?.abort();this.#reopenAt=
 Infinity;clearTimeout(this.#timer)}#reopenIn(delayMs){const now=performance.now();this.#reopenAt=Math.
 min(this.#reopenAt,now+delayMs);clearTimeout(this.#timer);if(this.#reopenAt===Infinity||this.#list.size===
 0)return;const at=Math.max(this.#reopenAt,this.#unanswered.size>0?this.#progressAt+STARTING_MS:0);this.#timer=
 setTimeout(()=>void this.#open(),Math.max(0,at-now))}async#open(){this.#close();const{signal}=this.#control=
 new AbortController;const list=[...this.#list];[this.#unanswered,this.#progressAt,this.#failed]=[new Set(
-list),performance.now(),new Set];const body=`{"subscriptions":[${list.map(({item})=>item).join()}]}`;
-try{const{node,reader}=await this.#link.race((node2,attempt)=>this.#connect(node2,body,attempt),signal);
-if(reader)await this.#read(node,reader,signal,({subscription})=>list[subscription??-1]);else await Promise.
-all(list.map(subscription=>this.#readAlone(node,subscription,signal)))}catch(error){this.#fail(list,
-this.#link.failure(error),signal)}}async#connect(node,body,signal){try{const headers={"Content-Type":"\
-application/json"};const response=await this.#link.fetch(node+"/v1/live",{method:"POST",body,headers,
-signal});if(response.ok){const reader=await EventReader.open(response);this.#wasListServed=true;return{
-node,reader}}const failed=await failureOf(response);const isOutage=this.#wasListServed&&isUnrouted(failed);
-if((failed.status===404||failed.status===405)&&!isOutage)return{node};throw failed}catch(error){if(!signal.
-aborted&&!isFinal(error))this.#onAttemptFailed(this.#link.failure(error));throw error}}#onAttemptFailed(failure){
+list),performance.now(),new Set];this.#stopped={count:0,weight:0};this.#refusals=0;const body=`{"sub\
+scriptions":[${list.map(({item})=>item).join()}]}`;try{const{node,reader}=await this.#link.race((node2,attempt)=>this.#connect(
+node2,body,attempt),signal);if(reader)await this.#read(node,reader,signal,({subscription})=>list[subscription??
+-1]);else await Promise.all(list.map(subscription=>this.#readAlone(node,subscription,signal)))}catch(error){
+this.#fail(list,this.#link.failure(error),signal)}}async#connect(node,body,signal){try{const headers={
+"Content-Type":"application/json"};const response=await this.#link.fetch(node+"/v1/live",{method:"PO\
+ST",body,headers,signal});if(response.ok){const reader=await EventReader.open(response);this.#pool.wasListServed=
+true;return{node,reader}}const failed=await failureOf(response);const isOutage=this.#pool.wasListServed&&
+isUnrouted(failed);if((failed.status===404||failed.status===405)&&!isOutage)return{node};throw failed}catch(error){
+if(!signal.aborted&&!isFinal(error))this.#onAttemptFailed(this.#link.failure(error));throw error}}#onAttemptFailed(failure){
 for(const subscription of this.#list){if(subscription.update.isConnected)subscription.onFailure(failure);else
-subscription.failure=failure}}async#readAlone(node,subscription,signal){try{const response=await this.#link.
-fetch(node+subscription.path,{signal});if(!response.ok)throw await failureOf(response);await this.#read(
-node,await EventReader.open(response),signal,()=>subscription)}catch(error){this.#fail([subscription],
-this.#link.failure(error),signal,node)}}async#read(node,reader,signal,addressee){let failure=new Failed(
-null,{reason:`the connection to ${node} was lost`});for await(const{event,data}of reader.events(signal)){
-if(!data)continue;const said=parse2(data);if(event==="end"){failure=new Failed(said.status??null,said);
-break}const subscription=addressee(said);if(!subscription||!this.#list.has(subscription))continue;if(said.
-status!==void 0){this.#fail([subscription],new Failed(said.status,said),signal,node);continue}if(this.#unanswered.
+subscription.failure=failure}const isRefusal=failure.status===503||failure.status===429;if(isRefusal&&
+++this.#refusals>=REFUSALS_MAX)this.#pool.onStreamRefused(this)}async#readAlone(node,subscription,signal){
+try{const response=await this.#link.fetch(node+subscription.path,{signal});if(!response.ok)throw await failureOf(
+response);await this.#read(node,await EventReader.open(response),signal,()=>subscription)}catch(error){
+this.#fail([subscription],this.#link.failure(error),signal,node)}}async#read(node,reader,signal,addressee){
+let failure=new Failed(null,{reason:`the connection to ${node} was lost`});for await(const{event,data}of reader.
+events(signal)){if(!data)continue;const said=parse2(data);if(event==="end"){failure=new Failed(said.
+status??null,said);break}const subscription=addressee(said);if(!subscription)continue;if(!this.#list.
+has(subscription)){this.#waste(data.length);continue}if(said.status!==void 0){const refusal=new Failed(
+said.status,said);this.#fail([subscription],refusal,signal,node);if(!isFinal(refusal))this.#pool.onSubscriptionRefused();
+continue}this.#weight+=data.length-subscription.eventLength;subscription.eventLength=data.length;if(this.#unanswered.
 delete(subscription)){this.#progressAt=performance.now();this.#reopenIn(Infinity)}subscription.onResult(
 said)}if(!signal.aborted&&!isFinal(failure))this.#link.leave(node);throw failure}#fail(subscriptions,failure,signal,node){
 if(signal.aborted)return;const isFirst=this.#failed.size===0;for(const subscription of subscriptions){
@@ -317,11 +328,29 @@ this.#reopenIn(this.#nextPauseMs(isFirst)*(1+Math.random())/2)}#nextPauseMs(isNe
 now();if(now-this.#failedAt>2*PAUSE_MAX_MS2.someServed)this.#pauseMs=BACKOFF_MIN_MS;else if(isNewConnection)
 this.#pauseMs=Math.min(2*this.#pauseMs,PAUSE_MAX_MS2.someServed);this.#failedAt=now;const isAnyServed=[
 ...this.#list].some(other=>other.update.isConnected||this.#unanswered.has(other));if(!isAnyServed)this.#pauseMs=
-Math.min(this.#pauseMs,PAUSE_MAX_MS2.allFailed);return this.#pauseMs}};var Subscriptions=class{#link;#streams=[];constructor(link){
-this.#link=link}add(subscription,signal){const stream=this.#streams.find(stream2=>stream2.hasRoomFor(
-subscription))??new Stream(this.#link);if(!this.#streams.includes(stream))this.#streams.push(stream);
-const stop=()=>{signal?.removeEventListener("abort",stop);stream.remove(subscription)};if(signal?.aborted)
-return stop;signal?.addEventListener("abort",stop);stream.add(subscription);return stop}async*outputs(name,args,deadlineMs,signal){
+Math.min(this.#pauseMs,PAUSE_MAX_MS2.allFailed);return this.#pauseMs}};var BATCH_REACH=4;function streamsMax(subscriptions){const isBrowser=globalThis.location!==void 0;if(isBrowser)
+return Math.min(1+Math.floor(subscriptions/250),4);return Math.min(1+Math.floor(subscriptions/100),Math.
+max(5,3+Math.floor(subscriptions/500)))}var StreamPool=class{wasListServed=false;#link;#all=[];#headers;constructor(link){
+this.#link=link}add(subscription){this.#followHeaders();const weight=this.#streams.reduce((sum,stream2)=>sum+
+stream2.weight,0);subscription.eventLength=Math.max(0,Math.floor(weight/Math.max(1,this.#size))-subscription.
+item.length);const due=this.#streams.find(stream2=>stream2.isDue&&stream2.hasRoomFor(subscription));
+if(due){due.add(subscription);this.#absorbUpTo(due,BATCH_REACH*due.weight);return}const stream=new Stream(
+this.#link,this);stream.add(subscription);this.#all=[...this.#streams,stream];if(this.#streams.length>
+streamsMax(this.#size))this.#merge(stream)}remove(subscription){if(!this.#all.some(stream=>stream.remove(
+subscription)))return;this.#followHeaders();const allowed=streamsMax(this.#size);if(this.#streams.length>
+allowed)this.#mergeLightest();if(allowed===1)this.#shrink()}onStreamRefused(stream){if(stream.size>0&&
+!this.#merge(stream))this.#mergeLightest()}onSubscriptionRefused(){this.#shrink()}get#streams(){return this.#all.
+filter(({size})=>size>0).sort((a,b)=>a.weight-b.weight)}get#size(){return this.#all.reduce((sum,{size})=>sum+
+size,0)}#shrink(){for(const stream of this.#streams)stream.shrink()}#followHeaders(){const headers=this.#link.
+headers();if(headers===this.#headers)return;this.#headers=headers;for(const stream of this.#streams)
+stream.reopen()}#mergeLightest(){const[lightest]=this.#streams;if(lightest)this.#merge(lightest)}#merge(guest){
+const hosts=this.#streams.filter(stream=>stream.canAbsorb(guest));const lack=({weight:weight2,credit})=>Math.
+max(0,weight2-credit);const least=Math.min(...hosts.map(lack));const host=hosts.filter(stream=>lack(
+stream)===least).pop();if(!host)return false;for(const stream of hosts)stream.credit+=least;host.credit=
+0;const{weight}=host;host.absorb(guest);this.#absorbUpTo(host,weight);return true}#absorbUpTo(host,weight){
+for(const stream of this.#streams){if(stream.weight<=weight&&host.canAbsorb(stream))host.absorb(stream)}}};var Subscriptions=class{#link;#pool;constructor(link){this.#link=link;this.#pool=new StreamPool(link)}add(subscription,signal){
+const stop=()=>{signal?.removeEventListener("abort",stop);this.#pool.remove(subscription)};if(signal?.
+aborted)return stop;signal?.addEventListener("abort",stop);this.#pool.add(subscription);return stop}async*outputs(name,args,deadlineMs,signal){
 const state={};let wake=()=>void 0;const end=error=>{state.error=error;stop();wake()};const subscription=new Subscription(
 name,args,()=>{const{output,error,isConnected}=subscription.update;if(isConnected)clearTimeout(timer);
 if(error&&(isConnected||subscription.hasEnded))end(error);else if(isConnected)state.newest={output,result:subscription.
@@ -352,23 +381,24 @@ try{const url=new URL(base,page);if(/^https?:$/.test(url.protocol)&&!url.usernam
 r this id, or resolve it: ${cause.message}`;return new Unknown(cause.status,{outcome:"unknown",id,reason})}
 var Misdated=class extends Failed{};function decode(entry){const part=(typed,raw)=>raw===void 0?typed:
 toBytes(raw);return[part(entry.key,entry.raw_key),part(entry.value,entry.raw_value)]}var Plimsoll=class{nodes;headers;deadlineMs;#racer=new Racer;#doubts=new Set;#clock=new Clock;#asksForIds=false;#subscriptions=new Subscriptions(
-{fetch:(url,init)=>this.#request(url,init),race:(attempt,closed)=>this.#race(attempt,closed),leave:node=>{
-this.#leave(node)},failure:cause=>this.#failure(cause)});constructor(nodes,{token,deadlineMs=1e4,strict}={}){
-if(typeof nodes==="string"||nodes.length===0){throw new TypeError('give an array of at least one nod\
-e, like ["http://127.0.0.1:7480"]')}if(token&&/[^ -~]/.test(token.trim())){throw new TypeError("the \
-token contains a line break or another invalid character")}this.nodes=[...nodes].map(node=>baseOf(String(
-node)));this.headers=token?{Authorization:"Bearer "+token.trim()}:{};if(strict)this.headers.Prefer="\
-handling=strict";this.deadlineMs=deadlineMs}async call(thunk,args,id){const path="/v1/call/"+encodeURIComponent(
-thunk);const body=stringify2(args);if(this.#asksForIds)id??=await this.#idFor(thunk,args);return(await this.#submit(
-"POST",path,body,id)).output}refusal(_,error){return error instanceof Aborted?error.detail:void 0}async operations(operations,id){
-const{output}=await this.#submit("POST","/v1/txn",stringify2({operations}),id);return output}async put(key,value,id){
-const bytes=toBytes(key);const body=isHex2(value)||value instanceof Uint8Array?new Uint8Array(toBytes(
-value)):value;if(bytes.length>0)return(await this.#submit("PUT",keyPath(bytes),body,id)).timestamp;const operations=[
-{put:{key:bytes,value:body}}];return(await this.#submit("POST","/v1/txn",stringify2({operations}),id)).
-timestamp}async delete(key,id){const bytes=toBytes(key);if(bytes.length===0)return(await this.operations(
-[{delete:{key}}],id))[0]===true;return(await this.#submit("DELETE",keyPath(bytes),void 0,id)).removed===
-true}async get(key,mode="strict"){const bytes=toBytes(key);if(bytes.length===0){const[entry]=(await this.#page(
-{to:"00",mode})).entries;return entry?toBytes(entry.value):null}const path=`${keyPath(bytes)}&mode=${encodeURIComponent(
+{fetch:(url,init)=>this.#request(url,init),race:(attempt,closed)=>this.#race(attempt,closed),headers:()=>JSON.
+stringify(this.headers),leave:node=>{this.#leave(node)},failure:cause=>this.#failure(cause)});constructor(nodes,{
+token,deadlineMs=1e4,strict}={}){if(typeof nodes==="string"||nodes.length===0){throw new TypeError('\
+give an array of at least one node, like ["http://127.0.0.1:7480"]')}if(token&&/[^ -~]/.test(token.trim())){
+throw new TypeError("the token contains a line break or another invalid character")}this.nodes=[...nodes].
+map(node=>baseOf(String(node)));this.headers=token?{Authorization:"Bearer "+token.trim()}:{};if(strict)
+this.headers.Prefer="handling=strict";this.deadlineMs=deadlineMs}async call(thunk,args,id){const path="\
+/v1/call/"+encodeURIComponent(thunk);const body=stringify2(args);if(this.#asksForIds)id??=await this.#idFor(
+thunk,args);return(await this.#submit("POST",path,body,id)).output}refusal(_,error){return error instanceof
+Aborted?error.detail:void 0}async operations(operations,id){const{output}=await this.#submit("POST",
+"/v1/txn",stringify2({operations}),id);return output}async put(key,value,id){const bytes=toBytes(key);
+const body=isHex2(value)||value instanceof Uint8Array?new Uint8Array(toBytes(value)):value;if(bytes.
+length>0)return(await this.#submit("PUT",keyPath(bytes),body,id)).timestamp;const operations=[{put:{
+key:bytes,value:body}}];return(await this.#submit("POST","/v1/txn",stringify2({operations}),id)).timestamp}async delete(key,id){
+const bytes=toBytes(key);if(bytes.length===0)return(await this.operations([{delete:{key}}],id))[0]===
+true;return(await this.#submit("DELETE",keyPath(bytes),void 0,id)).removed===true}async get(key,mode="\
+strict"){const bytes=toBytes(key);if(bytes.length===0){const[entry]=(await this.#page({to:"00",mode})).
+entries;return entry?toBytes(entry.value):null}const path=`${keyPath(bytes)}&mode=${encodeURIComponent(
 mode)}`;return this.#race(async(node,signal)=>{const response=await this.#request(node+path,{signal});
 if(response.ok)return new Uint8Array(await response.arrayBuffer());const failed=await failureOf(response);
 const isOfNode=response.headers.has("plimsoll-at")||response.type==="cors"&&!isUnrouted(failed);if(response.

@@ -86,6 +86,11 @@ _SHRINK_AFTER = 1.0
 _STARTING = 1.0
 # The longest pause before a retry while other subscriptions are served, whose results it repeats.
 _PAUSE_MAX = 30.0
+# Fewer refusals of a stream mean little: the next node may have room, or a closed one still count.
+_REFUSALS_MAX = 3
+# Subscriptions that arrive together also absorb the streams of up to so many times their weight.
+# Otherwise batches would leave streams of equal weight, and no light one for later newcomers.
+_BATCH_REACH = 4
 # While a feed has nothing, the pause between two requests doubles from the first to the second.
 _FEED_PAUSE_MIN, _FEED_PAUSE_MAX = 0.005, 0.2
 # What a gateway answers by itself while it has no route to a node, as during a restart.
@@ -517,7 +522,14 @@ class _Subscription:
         self.is_closed = False
         # The last result as text, since each stream begins with the current one.
         self.result = b""
+        # The length of the event with its last result, or a guess until there is one.
+        self.event_length = 0
         self.notify = notify
+
+    @property
+    def weight(self) -> int:
+        """About how many bytes it takes to list it and to get its result."""
+        return len(self.item) + self.event_length
 
     def on_result(self, said: dict[str, Any]) -> None:
         error = Aborted(409, said) if said.get("outcome") == "aborted" else None
@@ -537,10 +549,18 @@ class _Subscription:
 class _Stream:
     """A list of subscriptions, and the one connection that serves it."""
 
-    def __init__(self, nodes: _Nodes, http: httpx.AsyncClient) -> None:
+    def __init__(self, nodes: _Nodes, http: httpx.AsyncClient, pool: _StreamPool) -> None:
         self._nodes, self._http = nodes, http
+        self._pool = pool
         self._list: dict[_Subscription, None] = {}
         self._bytes = 0
+        # About how many bytes it takes to reopen it.
+        self.weight = 0
+        # What other streams have sent again since this one last took part in a merge.
+        self.credit = 0
+        # The stopped subscriptions that the connection still has, and their weight and later events.
+        self._stopped_count = 0
+        self._stopped_weight = 0
         # The task that serves the list, and cancelled ones, which the event loop holds only weakly.
         self._task: asyncio.Task[None] | None = None
         self._tasks: set[asyncio.Task[None]] = set()
@@ -552,27 +572,75 @@ class _Stream:
         # Those that have failed on the present connection.
         self._failed: set[_Subscription] = set()
         self._pause, self._failed_at = 0.0, -math.inf
-        self._was_list_served = False
+        self._refusals = 0
+
+    @property
+    def size(self) -> int:
+        return len(self._list)
+
+    @property
+    def is_due(self) -> bool:
+        """Whether it is about to reopen, so that further subscriptions cost only their results."""
+        return self._reopen_at <= time.monotonic()
 
     def has_room_for(self, subscription: _Subscription) -> bool:
-        fits = self._bytes + len(subscription.item) <= _LIST_BYTES_MAX
-        return not self._list or (fits and len(self._list) < _LIST_LENGTH_MAX)
+        return self._fits(1, len(subscription.item))
+
+    def can_absorb(self, other: _Stream) -> bool:
+        return other is not self and self._fits(other.size, other._bytes)
+
+    def _fits(self, count: int, length: int) -> bool:
+        return self.size + count <= _LIST_LENGTH_MAX and self._bytes + length <= _LIST_BYTES_MAX
 
     def add(self, subscription: _Subscription) -> None:
-        self._list[subscription] = None
-        self._bytes += len(subscription.item)
+        self._enlist(subscription)
         self._reopen_in(0)
 
-    def remove(self, subscription: _Subscription) -> None:
+    def _enlist(self, subscription: _Subscription) -> None:
+        self._list[subscription] = None
+        self._bytes += len(subscription.item)
+        self.weight += subscription.weight
+
+    def absorb(self, other: _Stream) -> None:
+        """Takes over the subscriptions of a stream, which must not be used again. That one delivers
+        nothing from now on, and this one reopens with strict results, so none goes back in time.
+        """
+        for subscription in other._list:
+            # A listener may cause this merge while it is told of its own end.
+            if not subscription.has_ended:
+                self._enlist(subscription)
+        other._list.clear()
+        other._disconnect()
+        self._reopen_in(0)
+
+    def remove(self, subscription: _Subscription) -> bool:
+        """Returns whether it had the subscription. The node serves that until the stream reopens."""
         if subscription not in self._list:
-            return
+            return False
         del self._list[subscription]
         self._bytes -= len(subscription.item)
+        self.weight -= subscription.weight
         self._unanswered.discard(subscription)
-        if self._list:
-            self._reopen_in(math.inf if subscription.has_ended else _SHRINK_AFTER)
-        else:
+        if not self._list:
             self._disconnect()
+        elif subscription.has_ended:
+            self._reopen_in(math.inf)
+        else:
+            self._stopped_count += 1
+            self._waste(subscription.weight)
+        return True
+
+    def _waste(self, weight: int) -> None:
+        # Shrinking sends all other results again, so it waits until the stopped subscriptions have
+        # cost half as much. Their number matters too, since small ones count against a node's limit.
+        self._stopped_weight += weight
+        is_worthwhile = 2 * self._stopped_weight >= self.weight or self._stopped_count >= self.size
+        self._reopen_in(_SHRINK_AFTER if is_worthwhile else math.inf)
+
+    def shrink(self) -> None:
+        """Soon ends the stopped subscriptions at the node, if there are any."""
+        if self._stopped_count:
+            self._reopen_in(_SHRINK_AFTER)
 
     def close(self) -> None:
         for subscription in list(self._list):
@@ -604,6 +672,7 @@ class _Stream:
         self._disconnect()
         self._unanswered, self._progress_at = set(self._list), time.monotonic()
         self._failed = set()
+        self._stopped_count = self._stopped_weight = self._refusals = 0
         self._task = asyncio.ensure_future(self._run(list(self._list)))
         self._tasks.add(self._task)
         self._task.add_done_callback(self._tasks.discard)
@@ -623,13 +692,13 @@ class _Stream:
             except Exception as error:
                 failure = _as_failure(error, node)
                 # Nodes of 0.3.0 take no lists, and a gateway may have no route for them.
-                is_outage = self._was_list_served and failure._is_unrouted
+                is_outage = self._pool.was_list_served and failure._is_unrouted
                 if failure.status in (404, 405) and not is_outage:
                     return node, None
                 if task is self._task and not _is_final(failure):
                     self._on_attempt_failed(failure)
                 raise
-            self._was_list_served = True
+            self._pool.was_list_served = True
             return node, events
 
         async def read(events: _Events, alone: _Subscription | None = None) -> NoReturn:
@@ -641,9 +710,13 @@ class _Stream:
                     said = event.json() if event.data else {}
                     subscription = listed[said["subscription"]] if "subscription" in said else alone
                     if subscription and "status" in said:
-                        fail([subscription], Failed(said["status"], said))
+                        refusal = Failed(said["status"], said)
+                        if subscription in self._list and not _is_final(refusal):
+                            # The node may be at its limit only because of stopped subscriptions.
+                            self._pool.shrink()
+                        fail([subscription], refusal)
                     elif subscription and said:
-                        self._deliver(subscription, said)
+                        self._deliver(subscription, said, len(event.data))
             finally:
                 await events.close()
 
@@ -659,13 +732,17 @@ class _Stream:
         except Exception as error:  # noqa: BLE001
             fail(listed, error)
 
-    def _deliver(self, subscription: _Subscription, said: dict[str, Any]) -> None:
+    def _deliver(self, subscription: _Subscription, said: dict[str, Any], length: int) -> None:
+        if subscription not in self._list:
+            self._waste(length)
+            return
+        self.weight += length - subscription.event_length
+        subscription.event_length = length
         if subscription in self._unanswered:
             self._unanswered.remove(subscription)
             self._progress_at = time.monotonic()
             self._reopen_in(math.inf)
-        if subscription in self._list:
-            subscription.on_result(said)
+        subscription.on_result(said)
 
     def _on_attempt_failed(self, failure: Failed) -> None:
         # Another node may answer in a moment, so a new subscriber is told nothing yet.
@@ -673,6 +750,10 @@ class _Stream:
             subscription.failure = failure
             if subscription.update.is_connected and subscription in self._list:
                 subscription.on_failure(failure)
+        if failure.status in (429, 503):
+            self._refusals += 1
+            if self._refusals >= _REFUSALS_MAX and self._list:
+                self._pool.on_stream_refused(self)
 
     def _fail(self, subscriptions: list[_Subscription], failure: Failed, node: str) -> None:
         is_first = not self._failed
@@ -700,6 +781,103 @@ class _Stream:
         if not self._unanswered and not any(each.update.is_connected for each in self._list):
             self._pause = min(self._pause, _STREAM_BACKOFF_MAX)
         return self._pause
+
+
+class _StreamPool:
+    """Spreads the subscriptions of a client over a few streams.
+
+    Adding to a stream sends all its results again, so a newcomer gets a stream of its own, and
+    streams merge when there are too many. Their weights come to differ by large factors, like the
+    levels of an LSM tree, and a heavy one is seldom touched. Two streams would not do: beside n
+    subscriptions, a newcomer would still cost about sqrt(2n) results.
+    """
+
+    def __init__(self, nodes: _Nodes, http: httpx.AsyncClient) -> None:
+        self._nodes, self._http = nodes, http
+        self._all: list[_Stream] = []
+        # Once a list was served, a gateway's 404 is an outage and no sign of an old node.
+        self.was_list_served = False
+
+    def add(self, subscription: _Subscription) -> None:
+        streams = self._streams()
+        average = sum(each.weight for each in streams) // max(1, self._size())
+        subscription.event_length = max(0, average - len(subscription.item))
+        for stream in streams:
+            if stream.is_due and stream.has_room_for(subscription):
+                stream.add(subscription)
+                self._absorb_up_to(stream, _BATCH_REACH * stream.weight)
+                return
+        stream = _Stream(self._nodes, self._http, self)
+        stream.add(subscription)
+        self._all = [*streams, stream]
+        if len(self._all) > self._streams_max():
+            self._merge(stream)
+
+    def remove(self, subscription: _Subscription) -> None:
+        if not any(stream.remove(subscription) for stream in self._all):
+            return
+        streams, allowed = self._streams(), self._streams_max()
+        if len(streams) > allowed:
+            self._merge(streams[0])
+        if allowed == 1:  # So few results are cheap to send again.
+            self.shrink()
+
+    def shrink(self) -> None:
+        for stream in self._streams():
+            stream.shrink()
+
+    def on_stream_refused(self, stream: _Stream) -> None:
+        """The nodes are busy, perhaps because they take no more streams."""
+        if not self._merge(stream):
+            self._merge(self._streams()[0])
+
+    def close(self) -> None:
+        # An iterator that is told of the end stops its subscription, which must merge nothing.
+        streams, self._all = self._all, []
+        for stream in streams:
+            stream.close()
+
+    def _streams(self) -> list[_Stream]:
+        """Those in use, the lightest first."""
+        return sorted((each for each in self._all if each.size), key=lambda each: each.weight)
+
+    def _size(self) -> int:
+        return sum(stream.size for stream in self._all)
+
+    def _streams_max(self) -> int:
+        """How many streams the subscriptions may have, unless they do not fit."""
+        size = self._size()
+        # Lists that are over half full cannot merge, so there must be a few streams besides those.
+        return min(1 + size // 100, max(5, 3 + size // 500))
+
+    def _merge(self, guest: _Stream) -> bool:
+        """Moves the subscriptions of a stream to another one, and returns whether any had room.
+
+        Always choosing the lightest would let that grow until each newcomer is costly. So all
+        candidates earn the same credit until one has its weight, and that one also absorbs the
+        lighter ones. A heavy stream thus reopens only after the light ones have cost about as much.
+        """
+
+        def lack(stream: _Stream) -> int:
+            return max(0, stream.weight - stream.credit)
+
+        hosts = [stream for stream in self._streams() if stream.can_absorb(guest)]
+        if not hosts:
+            return False
+        host = min(reversed(hosts), key=lack)
+        least = lack(host)
+        for stream in hosts:
+            stream.credit += least
+        host.credit = 0
+        weight = host.weight
+        host.absorb(guest)
+        self._absorb_up_to(host, weight)
+        return True
+
+    def _absorb_up_to(self, host: _Stream, weight: int) -> None:
+        for stream in self._streams():
+            if stream.weight <= weight and host.can_absorb(stream):
+                host.absorb(stream)
 
 
 def _tell(listener: Callable[[Update], object], update: Update) -> None:
@@ -744,8 +922,6 @@ class AsyncPlimsoll:
         self._doubts: dict[str, None] = {}
         self._clock = _Clock()
         self._asks_for_ids = False
-        # There is a second one only when the first is full.
-        self._streams: list[_Stream] = []
         headers = {"Authorization": "Bearer " + token.strip()} if token else {}
         if strict:
             headers["Prefer"] = "handling=strict"
@@ -758,6 +934,7 @@ class AsyncPlimsoll:
             trust_env=False,
             event_hooks={"response": [self._clock.learn, self._learn_of_groups]},
         )
+        self._pool = _StreamPool(self._nodes, self._http)
 
     async def __aenter__(self) -> Self:
         return self
@@ -767,8 +944,7 @@ class AsyncPlimsoll:
 
     async def close(self) -> None:
         """Ends the subscriptions, and closes the connections."""
-        for stream in self._streams:
-            stream.close()
+        self._pool.close()
         await self._http.aclose()
 
     async def call(self, thunk: str, arguments: object, id: str | None = None) -> Any:
@@ -1019,11 +1195,8 @@ class AsyncPlimsoll:
     def _serve(self, subscription: _Subscription) -> Callable[[], None]:
         """Serves a subscription until the returned function is called."""
         self._check_open()
-        stream = next((each for each in self._streams if each.has_room_for(subscription)), None)
-        if stream is None:
-            self._streams.append(stream := _Stream(self._nodes, self._http))
-        stream.add(subscription)
-        return partial(stream.remove, subscription)
+        self._pool.add(subscription)
+        return partial(self._pool.remove, subscription)
 
     async def _fetch(self, method: str, path: str, field: str) -> Any:
         async def attempt(node: str) -> dict[str, Any]:

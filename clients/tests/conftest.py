@@ -18,7 +18,7 @@ import uuid
 from pathlib import Path
 
 import pytest
-from cluster import TIMEOUT, Cluster, run
+from cluster import TIMEOUT, Cluster, eventually, run
 
 CLIENTS = Path(__file__).resolve().parent.parent
 
@@ -112,6 +112,16 @@ def cluster(tmp_path_factory):
 def secure(tmp_path_factory):
     with Cluster(tmp_path_factory.mktemp("secure"), 1, secure=True) as cluster:
         yield cluster
+
+
+@pytest.fixture(scope="session")
+def shop(tmp_path_factory):
+    """A cluster of the program `tests/schemas/orders.rs`."""
+    binary = os.environ["PLIMSOLL"] + "-orders"
+    with Cluster(tmp_path_factory.mktemp("shop"), 3, binary=binary) as shop:
+        index = "/v1/scan?table=orders&index=orders.by-city"
+        eventually(lambda: shop.request(0, "GET", index)[0] == 200, "the index is ready")
+        yield shop
 
 
 @pytest.fixture(params=["sync", "async", "javascript"])

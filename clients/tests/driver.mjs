@@ -41,7 +41,14 @@ async function until(label, fields) {
   return updates.splice(0, updates.findIndex(matches) + 1);
 }
 
+async function meet(node, key) {
+  const direct = new Plimsoll([node], { deadlineMs: 90_000 });
+  await direct.put(key, "waiting");
+  while (await direct.get(key)) await sleep(20);
+}
+
 async function invoke(db, method, args) {
+  if (method === "meet") return meet(...args);
   if (method === "subscribe") return subscribe(db, ...args);
   if (method === "until") return until(...args);
   if (method === "stop") return subscriptions.get(args[0]).stop();

@@ -7,7 +7,8 @@ the calls to make, one after each result, where `[]` is none. A scan may end wit
 
 `subscribe` takes a label first. `until` waits for an update of that label with the given fields,
 which ends the list of updates that it returns, and `stop` ends the subscription. `skew` sets the
-process's clock so many seconds ahead.
+process's clock so many seconds ahead. `meet` takes a node and a key, which it writes there, and
+waits until the test has deleted it.
 """
 
 import asyncio
@@ -54,11 +55,20 @@ def seen(label, fields):
     return [updates.pop(0) for _ in range(count)]
 
 
+def meet(node, key):
+    with Plimsoll(node, deadline=90) as direct:
+        direct.put(key, "waiting")
+        while direct.get(key):
+            time.sleep(0.02)
+
+
 def invoke(db, method, arguments):
     if method == "subscribe":
         return subscribe(db, *arguments)
     if method == "stop":
         return STOPS[arguments[0]]()
+    if method == "meet":
+        return meet(*arguments) if isinstance(db, Plimsoll) else asyncio.to_thread(meet, *arguments)
     if method == "skew":
         time.time_ns = lambda: TIME_NS() + arguments[0] * 10**9
         return None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import select
 import socket
 import threading
@@ -10,6 +11,8 @@ import time
 from contextlib import suppress
 from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+BUSY = b"HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"
 
 
 @dataclass(frozen=True)
@@ -90,6 +93,11 @@ class Gateway:
         self.dropped = 0
         # The request of each open stream.
         self.streams: dict[socket.socket, bytes] = {}
+        # For each list of subscriptions, the bytes in both directions. Of connections with the same
+        # list only the largest counts, because a client repeats a request on a slow machine.
+        self.moved: dict[bytes, int] = {}
+        # With so many streams open, it refuses a further list as a node at its limit does.
+        self.streams_max = math.inf
         self._port, self._takes_lists = port, takes_lists
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.url = f"http://127.0.0.1:{self._listener.getsockname()[1]}"
@@ -112,14 +120,21 @@ class Gateway:
 
     def _relay(self, client: socket.socket) -> None:
         with suppress(OSError), client, socket.create_connection(("127.0.0.1", self._port)) as node:
-            request = b""
+            request, listed, moved = b"", b"", 0
             while self.is_up:
                 for source in select.select([client, node], [], [], 0.02)[0]:
                     if not (data := source.recv(1 << 16)):
                         raise ConnectionResetError
                     if source is node:
                         if b"text/event-stream" in data:
+                            if len(self.streams) >= self.streams_max:
+                                client.sendall(BUSY)
+                                raise ConnectionResetError
                             self.streams[client] = request
+                            listed, moved = request.partition(b"\r\n\r\n")[2], len(request)
+                        if listed:
+                            moved += len(data)
+                            self.moved[listed] = max(moved, self.moved.get(listed, 0))
                         request = b""
                         client.sendall(data)
                     else:

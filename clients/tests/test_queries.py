@@ -1,24 +1,14 @@
 """Tables, query functions and live queries, against the program `tests/schemas/orders.rs`."""
 
 import json
-import os
 import shutil
 import subprocess
 from contextlib import ExitStack, closing
 
 import pytest
-from cluster import Cluster, eventually, run
+from cluster import eventually, run
 from conftest import CLIENTS
 from faults import Fault, Gateway, Proxy, Scripted
-
-
-@pytest.fixture(scope="module")
-def shop(tmp_path_factory):
-    binary = os.environ["PLIMSOLL"] + "-orders"
-    with Cluster(tmp_path_factory.mktemp("shop"), 3, binary=binary) as shop:
-        index = "/v1/scan?table=orders&index=orders.by-city"
-        eventually(lambda: shop.request(0, "GET", index)[0] == 200, "the index is ready")
-        yield shop
 
 
 def order(customer, number, city="Oslo", cents=1):

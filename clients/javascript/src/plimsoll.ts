@@ -16,7 +16,8 @@ import { batches, FEED_HEDGE_MIN_MS } from "./feeds.js";
 import { hex, parse, stringify } from "./json.js";
 import { BACKOFF_MIN_MS, Racer } from "./race.js";
 import { expectJson, failureOf, hadNoEffect, isFinal, isFromFuture, isUnrouted } from "./responses.js";
-import { Subscription, Subscriptions } from "./subscriptions.js";
+import { Subscription } from "./subscription.js";
+import { Subscriptions } from "./subscriptions.js";
 
 /** How many ids with an unknown outcome a client remembers. */
 const DOUBTS_MAX = 10_000;
@@ -266,6 +267,7 @@ export class Plimsoll<Api = unknown> {
   readonly #subscriptions = new Subscriptions({
     fetch: (url, init) => this.#request(url, init),
     race: (attempt, closed) => this.#race(attempt, closed),
+    headers: () => JSON.stringify(this.headers),
     leave: (node) => {
       this.#leave(node);
     },

@@ -62,6 +62,7 @@ pub use crate::transaction::{Abort, Footprint};
 /// |---|---|
 /// | `name = "shop.take"`: the name under which nodes know the transaction. Give one: otherwise a new name for the function is a new name for the transaction | the name of the function |
 /// | `version = 1`: of its code, see [`Thunk::VERSION`] | 1 |
+/// | `internal`: only other thunks, jobs and actions can call it. Nodes refuse it from every client, and generated clients leave it out | clients can call it |
 /// | `partitions(TENANT, ..)`: with groups, the [tenants](Thunk::named_partitions) whose rows it touches. The transaction stays open, also with declared keys | found by a dry run |
 /// | `reads(KEY, ..)`, `writes(KEY, ..)`, `scans(RANGE, ..)`: all that it may touch, computed from the arguments | any key |
 ///

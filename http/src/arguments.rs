@@ -14,6 +14,7 @@ use plimsoll::runtime::{DryRunError, QueryError, ReadError, SubmitError};
 use plimsoll::thunk::FormatError;
 use plimsoll::transaction::ThunkId;
 use plimsoll_core::internal::arguments::Ignored;
+use plimsoll_core::internal::client::is_internal;
 use plimsoll_core::internal::handle::Handle;
 use plimsoll_core::internal::reads::{is_query, query_id};
 
@@ -158,8 +159,14 @@ impl<'a> Called<'a> {
         }
     }
 
-    /// Refuses ignored fields if the request asks for that.
+    /// Refuses an internal thunk, and ignored fields if the request asks for that.
     pub(crate) async fn check(&self, handling: Handling) -> Result<(), Problem> {
+        // The node would refuse it too, but with a status that makes clients try again.
+        if is_internal(&self.database.registry(), &self.thunk) {
+            let name = &self.thunk.name;
+            let reason = format!("thunk {name} is internal, so only other thunks, jobs and actions can call it");
+            return Err(Problem::refused(StatusCode::FORBIDDEN, &reason));
+        }
         match &self.ignored {
             Some(fields) if handling == Handling::Strict => Err(Box::pin(self.refusal(fields)).await),
             _ => Ok(()),

@@ -8,6 +8,7 @@ use plimsoll::key::{Key, Value};
 use plimsoll::runtime::SubmitError;
 use plimsoll::thunk::{Entry, Expected, Gave, Intent, Operation, Operations, Operator, Registry, Resolution, Written};
 use plimsoll::transaction::{Outcome, ThunkId};
+use plimsoll_core::internal::client::is_internal;
 use plimsoll_core::internal::handle::Handle;
 use plimsoll_core::internal::restores::marking;
 use serde::Deserialize;
@@ -119,7 +120,9 @@ pub(crate) fn output_of(registry: &Registry, thunk: &ThunkId, output: &Value) ->
 /// `GET /v1/thunks`: what can be called.
 pub(crate) async fn thunks(caller: Caller) -> axum::Json<Json> {
     let registry = caller.database.registry();
-    let thunks = registry.ids().filter(|thunk| caller.sees(&thunk.name));
+    let thunks = registry
+        .ids()
+        .filter(|thunk| caller.sees(&thunk.name) && !is_internal(&registry, thunk));
     let thunks = thunks.map(|thunk| format!("{}@{}", thunk.name, thunk.version));
     let queries = registry.queries().filter(|name| caller.sees(name));
     axum::Json(json!({ "thunks": thunks.collect::<Vec<_>>(), "queries": Vec::from_iter(queries) }))

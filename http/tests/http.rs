@@ -6,6 +6,7 @@ mod arguments;
 mod batch;
 mod effects;
 mod figures;
+mod functions;
 mod grouped;
 mod guards;
 mod live;

@@ -1,4 +1,4 @@
-//! Parses the arguments of the attribute: the name, the version, and the keys.
+//! Parses the arguments of the attribute: the name, the version, the keys and who may call it.
 
 use syn::parse::{Parse, ParseStream};
 use syn::punctuated::Punctuated;
@@ -12,6 +12,13 @@ pub(crate) struct Declared {
     /// The keys and ranges that the thunk may touch, in the order in which they are written.
     pub(crate) touched: Vec<Touched>,
     pub(crate) partitions: Vec<What>,
+    pub(crate) is_internal: bool,
+}
+
+impl Declared {
+    pub(crate) fn has_only_name(&self) -> bool {
+        self.version.is_none() && self.touched.is_empty() && self.partitions.is_empty() && !self.is_internal
+    }
 }
 
 /// A key or a range, or several of them.
@@ -43,6 +50,7 @@ impl Parse for Declared {
             match word.to_string().as_str() {
                 "name" => declared.name = Some(value(input)?),
                 "version" => declared.version = Some(value(input)?),
+                "internal" => declared.is_internal = true,
                 "reads" => declared.touched.extend(touched(input, How::Reads)?),
                 "writes" => declared.touched.extend(touched(input, How::Writes)?),
                 "scans" => declared.touched.extend(touched(input, How::Scans)?),
@@ -52,7 +60,7 @@ impl Parse for Declared {
                 other => {
                     let message = format!(
                         "unknown thunk option `{other}`; expected `name = \"..\"`, `version = 1`, `reads(..)`, \
-                         `writes(..)`, `scans(..)` or `partitions(..)`"
+                         `writes(..)`, `scans(..)`, `partitions(..)` or `internal`"
                     );
                     return Err(Error::new(word.span(), message));
                 }

@@ -18,9 +18,7 @@ pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> syn::Result<T
 /// The same for `#[query]`.
 pub(crate) fn expand_query(attribute: TokenStream, item: TokenStream) -> syn::Result<TokenStream> {
     match syn::parse2::<Declared>(attribute.clone()) {
-        Ok(declared) if declared.version.is_none() && declared.touched.is_empty() && declared.partitions.is_empty() => {
-            expand_as(true, declared, item)
-        }
+        Ok(declared) if declared.has_only_name() => expand_as(true, declared, item),
         _ => Err(Error::new(
             attribute.span(),
             "the only option of a query is `name = \"..\"`",
@@ -35,6 +33,7 @@ fn expand_as(
         version,
         touched,
         partitions,
+        is_internal,
     }: Declared,
     item: TokenStream,
 ) -> syn::Result<TokenStream> {
@@ -73,11 +72,13 @@ fn expand_as(
     } else {
         (quote!(Thunk), quote!(evaluate), "transaction")
     };
+    let internal = is_internal.then(|| quote! { const __IS_INTERNAL: bool = true; });
     let of_thunk = (!is_query).then(|| {
         quote! {
             const VERSION: u32 = #version;
             const FINDS_KEYS: bool = #finds_keys;
             const BODY_HASH: ::core::option::Option<u64> = ::core::option::Option::Some(#hash);
+            #internal
 
             #[allow(unused_variables, clippy::clone_on_copy)]
             fn footprint(&self) -> ::plimsoll::transaction::Footprint {

@@ -1,6 +1,7 @@
 //! Deploys and upgrades: editing code, restarting or upgrading never changes stored data.
 
 mod clusters;
+mod described;
 mod edits;
 pub(crate) mod ledger;
 mod levels;

@@ -15,6 +15,7 @@ mod expiry;
 mod feeds;
 mod golden;
 mod index;
+mod internal;
 mod laws;
 mod lists;
 mod live;

@@ -170,21 +170,27 @@ impl Thunk for PutSparse {
     }
 }
 
-/// Its arguments cannot be read back, and its output neither.
+/// Its output cannot be read back in any encoding, and neither can its arguments if they hold one.
 #[derive(Serialize, Deserialize)]
-struct Answer(Sparse);
+struct Answer(Option<OneWay>);
+
+const UNREADABLE: OneWay = OneWay {
+    secret: 1,
+    first: 2,
+    second: None,
+};
 
 impl Thunk for Answer {
     const NAME: &'static str = "answer";
     const VERSION: u32 = 1;
-    type Output = Untagged;
+    type Output = OneWay;
 
     fn footprint(&self) -> Footprint {
         Footprint::new()
     }
 
-    fn evaluate(&self, _: &mut Evaluation<'_>) -> Result<Untagged, Abort> {
-        Ok(Untagged::Number(1))
+    fn evaluate(&self, _: &mut Evaluation<'_>) -> Result<OneWay, Abort> {
+        Ok(UNREADABLE)
     }
 }
 
@@ -216,13 +222,12 @@ async fn what_a_thunk_writes_or_gives_and_nobody_could_read_aborts_it() {
             .await;
         assert!(committed.is_ok(), "{committed:?}");
     }
-    let sparse = |note| Answer(Sparse { note, number: 1 });
-    let arguments = database.submit(&sparse(None)).await;
+    let arguments = database.submit(&Answer(Some(UNREADABLE))).await;
     assert!(matches!(arguments, Err(SubmitError::Arguments(_))), "{arguments:?}");
-    let output = database.submit(&sparse(Some(1))).await;
+    let output = database.submit(&Answer(None)).await;
     let Err(SubmitError::Aborted { abort, .. }) = output else {
         panic!("{output:?}")
     };
-    assert!(abort.to_string().contains("untagged"), "{abort}");
+    assert!(abort.to_string().contains("secret"), "{abort}");
     database.shutdown().await;
 }

@@ -26,6 +26,12 @@ pub fn wrap_unchecked(
     crate::client::wrap_unchecked(registry, id, called, is_plainly_open)
 }
 
+/// Whether nodes refuse this thunk from clients.
+#[inline]
+pub fn is_internal(registry: &Registry, thunk: &ThunkId) -> bool {
+    registry.is_internal(thunk)
+}
+
 /// Whether a thunk is an open transaction that needs no check. Its footprint is then all keys.
 pub fn is_plainly_open<T: Thunk>(registry: &Registry, thunk: &T) -> bool {
     crate::client::is_plainly_open(registry, thunk)

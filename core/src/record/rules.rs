@@ -26,7 +26,8 @@ pub(crate) enum Rules {
     /// Those of a wrapper with the stamp of level 5: besides, a thunk may delete the failure of a
     /// job, and decode its arguments by position.
     Level5,
-    /// Those of a wrapper with the stamp of level 6.
+    /// Those of a wrapper with the stamp of level 6: besides, an output that cannot be read by
+    /// position is encoded like a row.
     Level6,
 }
 

@@ -429,6 +429,11 @@ impl<'a> Evaluation<'a> {
         self.rules == Rules::Bare
     }
 
+    /// Whether an output that cannot be read by position is encoded like a row, and does not abort.
+    pub(super) fn has_outputs_like_rows(&self) -> bool {
+        self.rules >= Rules::Level6
+    }
+
     /// Whether the thunk may write `key`. Unlike an access, asking does not abort the transaction.
     pub(crate) fn may_write(&self, key: &Key) -> bool {
         match &self.access {

@@ -45,7 +45,7 @@ impl Level {
     /// Clusters with groups.
     pub(crate) const GROUPS: Self = Self(3);
 
-    /// Stamped records: exact rows, jobs with named arguments, and protected keys.
+    /// Stamped records: exact rows, jobs and calls with named arguments, and protected keys.
     pub(crate) const SCHEMAS: Self = Self(4);
 
     /// Claims, and records that one group runs for the others.

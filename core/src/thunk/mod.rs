@@ -173,6 +173,10 @@ pub trait Thunk: Serialize + DeserializeOwned + 'static {
     /// comparison.
     const BODY_HASH: Option<u64> = None;
 
+    /// Whether nodes refuse it from clients, which `#[thunk(internal)]` asks for.
+    #[doc(hidden)]
+    const __IS_INTERNAL: bool = false;
+
     /// All that the thunk may touch, computed from its arguments alone. It must exist for all
     /// arguments, because a client may send any.
     ///

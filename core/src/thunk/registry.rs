@@ -3,6 +3,7 @@
 mod arguments;
 mod code;
 mod destination;
+mod internal;
 mod list;
 mod meters;
 mod queries;
@@ -60,6 +61,8 @@ pub struct Registry {
     layout: Option<Arc<dyn Any + Send + Sync>>,
     /// Whether the wrapper is among the thunks, which nearly every transaction asks.
     wraps: bool,
+    /// Whether any thunk is internal. Otherwise admission need not look a call's thunk up.
+    has_internal: bool,
     /// The registered tables, whose maintenance is among the thunks.
     tables: Vec<Arc<dyn Maintenance>>,
     /// The indexes that were registered like tables, each with the table that maintains it.
@@ -242,6 +245,7 @@ impl Registry {
             return Err(RegistryError::TooMany);
         }
         self.wraps |= Wrapped::is(&id);
+        self.has_internal |= code.is_internal();
         let function = Function::new(&id, false, code, self.clock);
         self.thunks.insert_sorted(id, function);
         Ok(self)

@@ -67,7 +67,7 @@ pub fn reserve(tx: &mut Evaluation<'_>, seat: u32, customer: &str) -> Result<(),
     DEMAND.add(tx, (), 1)
 }
 
-#[thunk(name = "shop.cool-down")]
+#[thunk(name = "shop.cool-down", internal)]
 pub fn cool_down(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
     DEMAND.add(tx, (), -1)
 }
@@ -111,7 +111,7 @@ pub async fn charge(run: Run<'_, Provider>, seat: u32, customer: &str, cents: i6
 }
 
 /// Takes the result of [`charge`], once.
-#[thunk(name = "shop.charged")]
+#[thunk(name = "shop.charged", internal)]
 pub fn charged(tx: &mut Evaluation<'_>, call: Charge, result: Result<String, Failed>) -> Result<(), Abort> {
     let mut ticket = sold(tx, call.seat)?;
     match result {

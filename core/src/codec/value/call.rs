@@ -28,6 +28,26 @@ pub(crate) fn by_name(value: &dyn AnyRow) -> Option<Value> {
     Annexed::of(named.as_bytes()).is_some().then_some(named)
 }
 
+/// Encodes arguments or an output by position, or [like a row](like_row) if they could not be read
+/// back that way.
+pub(crate) fn encode(value: &dyn AnyRow, limit: usize) -> Result<Value, EncodeError> {
+    encode_value_within(value, limit).or_else(|error| like_row(value, limit, error))
+}
+
+/// Encodes a value whose encoding by position has failed with `error`. Types with serde's `tag`,
+/// `flatten` or `skip_serializing_if` can only be read with a description.
+#[cold]
+pub(crate) fn like_row(value: &dyn AnyRow, limit: usize, error: EncodeError) -> Result<Value, EncodeError> {
+    if !matches!(error, EncodeError::Unsupported { .. } | EncodeError::Unreadable(_)) {
+        return Err(error);
+    }
+    let named = encode_row(value, &[], 1)?;
+    match named.as_bytes().len() {
+        bytes if bytes > limit => Err(EncodeError::Oversized { bytes, limit }),
+        _ => Ok(named),
+    }
+}
+
 /// Whether [`by_name`] reads back every value of `T` at its first attempt. It does if it reads
 /// samples with all fields and variants, and the type neither checks values nor asks what comes
 /// next.

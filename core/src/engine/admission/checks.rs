@@ -4,6 +4,7 @@ use super::claims::needs_claims;
 use super::homes::is_by_id;
 use super::resources::Resources;
 use super::vitals::Vitals;
+use crate::codec::Annexed;
 use crate::engine::call::Call;
 use crate::engine::context::Context;
 use crate::engine::state::snapshot::is_of_data;
@@ -11,7 +12,7 @@ use crate::limits::ID_AHEAD_MAX;
 use crate::protocol::{ReadMode, Refusal};
 use crate::record::{Header, Submitted};
 use crate::thunk::job::MAINTENANCE_PREFIX;
-use crate::thunk::{Level, Order, Registry, Resolve, Wrapped};
+use crate::thunk::{Level, Order, RESERVED_PREFIX, Registry, Resolve, Wrapped};
 use crate::time::Now;
 use crate::transaction::Transaction;
 
@@ -34,6 +35,7 @@ pub(crate) fn check<C>(
         return Err(Refusal::Behind { node: cx.id() });
     }
     check_build(cx, call)?;
+    check_not_internal(cx, call)?;
     check_fence(cx, call)?;
     let not_with_groups = |what: &'static str| Err(Refusal::NotWithGroups { what: what.into() });
     match call {
@@ -81,11 +83,43 @@ fn check_level(cx: &Context, call: &Call, now: Now) -> Result<(), Refusal> {
         outer.clone()
     } else if level < Level::CURRENT && Registry::is_newer_than(level, &transaction.submitted_thunk()) {
         transaction.submitted_thunk()
+    } else if level < Level::SCHEMAS {
+        return check_positional(cx, transaction);
     } else {
         return Ok(());
     };
     let nodes = cx.root.lacking(&thunk, now.monotonic);
     Err(Refusal::Lacking { thunk, nodes })
+}
+
+/// Refuses arguments that can only be read by name. A member of a release below level 4 might abort
+/// a call that the others commit.
+#[cold]
+fn check_positional(cx: &Context, transaction: &Transaction) -> Result<(), Refusal> {
+    let call = Submitted::parse(&transaction.thunk, &transaction.arguments);
+    let (thunk, arguments) = (&call.thunk, call.arguments());
+    let is_named = !thunk.name.starts_with(RESERVED_PREFIX) && Annexed::of(arguments.as_bytes()).is_some();
+    if !is_named || cx.registry.by_position(thunk, &arguments).is_some() {
+        return Ok(());
+    }
+    let reason = format!(
+        "the arguments of thunk {thunk} need the names of their fields, as with serde's `tag`, `flatten` and \
+         `skip_serializing_if`, which the cluster's level does not allow; upgrade every member first"
+    );
+    Err(Refusal::NotAdmitted { node: cx.id(), reason })
+}
+
+/// Refuses a client's call of an internal thunk. Every call of a handle or a connection passes
+/// here, on a node of the active build, and no run of a job does.
+fn check_not_internal(cx: &Context, call: &Call) -> Result<(), Refusal> {
+    let (Call::Submit { transaction, .. } | Call::DryRun { transaction, .. }) = call else {
+        return Ok(());
+    };
+    let Some(thunk) = cx.registry.internal_thunk_of(transaction) else {
+        return Ok(());
+    };
+    let reason = format!("thunk {thunk} is internal, so only other thunks, jobs and actions can call it");
+    Err(Refusal::NotAdmitted { node: cx.id(), reason })
 }
 
 /// Refuses what only the active build may admit.

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::arguments::Arguments;
-use crate::codec::{self, AnyRow, AnyValue, DecodeError, EncodeError};
+use crate::codec::{self, AnyRow, DecodeError, EncodeError};
 use crate::key::Value;
 use crate::limits::{OUTPUT_BYTES_MAX, RECORD_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::thunk::schema::probe::{Probed, probed};
@@ -28,6 +28,11 @@ pub(in crate::thunk) trait Code: Send + Sync {
 
     fn body_hash(&self) -> Option<u64>;
 
+    /// Whether only thunks, jobs and actions may call it.
+    fn is_internal(&self) -> bool {
+        false
+    }
+
     /// The type of the thunk, if it has one of its own.
     fn thunk_type(&self) -> Option<TypeId> {
         None
@@ -45,7 +50,8 @@ pub(in crate::thunk) trait Code: Send + Sync {
     fn arguments(&self) -> Option<&dyn Arguments> {
         None
     }
-    /// Decodes arguments, and encodes them in the dialect of this thread.
+    /// Decodes arguments, and encodes them by position in the dialect of this thread. Returns
+    /// `None` if they could not be read back that way.
     fn encoded_again(&self, arguments: &Value) -> Option<Value>;
     fn footprint(&self, arguments: &Value) -> Result<Footprint, DecodeError>;
     fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<Value, Abort>;
@@ -88,7 +94,14 @@ impl<T: Thunk> Code for CodeOf<T> {
         Some(TypeId::of::<T>())
     }
 
+    fn is_internal(&self) -> bool {
+        T::__IS_INTERNAL
+    }
+
     fn types(&self) -> Option<Types> {
+        if T::__IS_INTERNAL {
+            return None;
+        }
         Some(Types {
             arguments: probed::<T>(),
             output: probed::<T::Output>(),
@@ -105,7 +118,7 @@ impl<T: Thunk> Code for CodeOf<T> {
     }
 
     fn encoded_again(&self, arguments: &Value) -> Option<Value> {
-        codec::encode_trusted(&codec::decode_strictly::<T>(arguments).ok()?, RECORD_BYTES_MAX).ok()
+        codec::encode_value_within(&codec::decode_strictly::<T>(arguments).ok()?, RECORD_BYTES_MAX).ok()
     }
 
     fn footprint(&self, arguments: &Value) -> Result<Footprint, DecodeError> {
@@ -153,23 +166,36 @@ fn encode_output(
     }
     // Its caller may run another build.
     let is_named = evaluation.is_marked && codec::is_exact() && is_of_program;
-    let output = codec::call::Output::of(typed, OUTPUT_BYTES_MAX, is_named).map_err(|error| match error {
+    match codec::call::Output::of(typed, OUTPUT_BYTES_MAX, is_named) {
+        Ok(output) => {
+            evaluation.charge(output.plain.as_bytes().len())?;
+            Ok(output.finish(typed))
+        }
+        Err(error) if evaluation.has_outputs_like_rows() => {
+            let named = codec::call::like_row(typed, OUTPUT_BYTES_MAX, error).map_err(unencodable_output)?;
+            evaluation.charge(named.as_bytes().len())?;
+            Ok(named)
+        }
+        Err(error) => Err(unencodable_output(error)),
+    }
+}
+
+fn unencodable_output(error: EncodeError) -> Abort {
+    match error {
         EncodeError::Oversized { bytes, limit } => Abort::TooLarge {
             what: "the output".into(),
             bytes: bytes as u64,
             limit: limit as u64,
         },
         error => Abort::Malformed(format!("output: {error}")),
-    })?;
-    evaluation.charge(output.plain.as_bytes().len())?;
-    Ok(output.finish(typed))
+    }
 }
 
 fn encoded_from<T: Serialize + DeserializeOwned>(
     from: &mut dyn erased_serde::Deserializer<'_>,
 ) -> Result<Value, String> {
-    fn encoded(value: &dyn AnyValue) -> Result<Value, String> {
-        codec::encode_value_within(value, VALUE_BYTES_MAX).map_err(in_words)
+    fn encoded(value: &dyn AnyRow) -> Result<Value, String> {
+        codec::call::encode(value, VALUE_BYTES_MAX).map_err(in_words)
     }
     encoded(&erased_serde::deserialize::<T>(from).map_err(in_words)?)
 }

@@ -1,0 +1,122 @@
+//! Arguments and outputs that cannot be read by position are encoded like rows, where every member
+//! evaluates that alike.
+
+#![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
+
+use plimsoll::codec::encode_value;
+use plimsoll::prelude::*;
+use plimsoll::thunk::Registry;
+use plimsoll::transaction::ThunkId;
+use plimsoll_core::internal;
+use plimsoll_core::internal::builds::Called;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
+
+use super::clusters::three;
+use super::levels::begun_at;
+use crate::loopback::Cluster;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Profile {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bio: Option<String>,
+    settings: Option<Json>,
+}
+
+#[thunk]
+fn has_settings(_: &mut Evaluation<'_>, profile: Profile) -> Result<bool, Abort> {
+    Ok(profile.settings.is_some())
+}
+
+#[thunk]
+fn padded(_: &mut Evaluation<'_>, bytes: usize) -> Result<Profile, Abort> {
+    let settings = Some(json!({ "padding": "x".repeat(bytes) }));
+    Ok(Profile { bio: None, settings })
+}
+
+fn program() -> Registry {
+    let mut registry = Registry::with_builtins();
+    registry
+        .register::<HasSettings>()
+        .unwrap()
+        .register::<Padded>()
+        .unwrap();
+    registry
+}
+
+fn arguments(profile: &Json) -> Value {
+    let mut json = <dyn erased_serde::Deserializer<'_>>::erase(json!({ "profile": profile }));
+    program()
+        .arguments_from(&ThunkId::of::<HasSettings>(), &mut json)
+        .unwrap()
+}
+
+async fn open(name: &str, level: u32) -> (Cluster, Vec<Plimsoll>) {
+    let level = internal::level(level);
+    let cluster = begun_at(name, level, 1);
+    let nodes = three(&cluster, |node| node.registry(internal::registry_at(program(), level))).await;
+    (cluster, nodes)
+}
+
+#[test]
+fn arguments_stay_positional_unless_they_could_not_be_read_that_way() {
+    let (registry, thunk) = (program(), ThunkId::of::<HasSettings>());
+    let profile = Profile {
+        bio: Some("hi".into()),
+        settings: None,
+    };
+    assert_eq!(
+        arguments(&json!(profile)),
+        encode_value(&has_settings(profile)).unwrap()
+    );
+    // A JSON value can be written by position, but never read back.
+    for profile in [json!({}), json!({ "bio": "hi", "settings": [1] })] {
+        let named = arguments(&profile);
+        assert!(registry.footprint(&thunk, &named).is_ok());
+        assert_eq!(Called(&registry, &thunk, &named).by_position(), None);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn such_an_output_aborts_below_level_6_and_keeps_its_limit() {
+    let (_cluster, nodes) = open("described-output", 5).await;
+    let error = nodes[0].submit(&padded(1)).await.unwrap_err().to_string();
+    assert!(error.contains("output") && error.contains("`bio`"), "{error}");
+
+    let (_cluster, nodes) = open("described-output", 6).await;
+    let Profile { bio, settings } = nodes[0].submit(&padded(1)).await.unwrap().output;
+    assert_eq!((bio, settings), (None, Some(json!({ "padding": "x" }))));
+    let error = nodes[0].submit(&padded(2 << 20)).await.unwrap_err().to_string();
+    assert!(error.contains("the output"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn such_arguments_are_refused_until_every_member_reads_calls_by_name() {
+    for (level, is_refused) in [(2, true), (3, true), (4, false)] {
+        let (_cluster, nodes) = open("described-arguments", level).await;
+        let id = nodes[0].next_id();
+        let named = arguments(&json!({ "settings": 1 }));
+        match nodes[0].submit_encoded(id, ThunkId::of::<HasSettings>(), named).await {
+            Ok(settled) => {
+                assert!(!is_refused, "level {level}");
+                assert_eq!(plimsoll::client::output::<HasSettings>(&settled.outcome), Ok(Ok(true)));
+            }
+            Err(error) => assert!(is_refused && error.to_string().contains("upgrade"), "{level}: {error}"),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn such_arguments_pass_from_a_remote_handle_and_a_retry_is_the_same_call() {
+    let (cluster, _nodes) = open("described-remote", 6).await;
+    let client = cluster.client(&[1, 2, 3]).await;
+    client.register::<HasSettings>().await.unwrap();
+    for profile in [json!({}), json!({ "bio": "hi", "settings": { "dark": true } })] {
+        let id = client.next_id();
+        let submit = || client.submit_encoded(id, ThunkId::of::<HasSettings>(), arguments(&profile));
+        let first = submit().await.unwrap();
+        let output = plimsoll::client::output::<HasSettings>(&first.outcome);
+        assert_eq!(output, Ok(Ok(profile.get("settings").is_some())));
+        assert_eq!(submit().await.unwrap().effective, first.effective);
+    }
+}

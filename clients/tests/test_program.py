@@ -66,10 +66,10 @@ def test_python_rejects_wrong_calls_and_runs_right_ones(python: Path, forum: Clu
     run(python / "bin/python", "use.py", forum.urls[0], cwd=python)
 
 
-def test_equal_types_are_merged_and_built_in_thunks_left_out() -> None:
+def test_equal_types_are_merged_and_built_in_and_internal_thunks_left_out() -> None:
     source = run(os.environ["FORUM"], "generate", "typescript")
     assert source.count("Quote:") == source.count("media-type") == 1
-    assert '"plimsoll.' not in source and "workload" not in source
+    assert '"plimsoll.' not in source and "workload" not in source and "sweep" not in source.lower()
 
 
 def test_a_partly_known_type_fails_unless_it_is_allowed(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -14,7 +14,7 @@ pub(crate) fn schema(of: &Type, definitions: &[Definition]) -> Json {
         Type::Integer { bits, is_signed } => integer(*bits, *is_signed),
         Type::Time => integer(64, false),
         Type::Float => json!({ "type": "number" }),
-        Type::Text | Type::TimeText => json!({ "type": "string" }),
+        Type::Text | Type::TimeText | Type::Uuid => json!({ "type": "string" }),
         Type::Char => json!({ "type": "string", "minLength": 1, "maxLength": 1 }),
         Type::Bytes | Type::Raw => json!({ "oneOf": [inner(&Type::Text), holding("hex", &Type::Text)] }),
         Type::Any => json!({}),

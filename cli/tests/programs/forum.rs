@@ -1,6 +1,6 @@
 //! A program with many kinds of types, for `clients/tests/test_program.py`. With `FORUM_OPAQUE` set,
 //! it also has a table whose rows are only partly known. With `FORUM_FIRST`, it has no
-//! feed.
+//! feed. With `FORUM_SENSORS`, it also has UUIDs, floats and a second type named `Post`.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -143,13 +143,86 @@ fn title(_: &mut Evaluation<'_>) -> Result<String, Abort> {
     Ok("Forum".to_owned())
 }
 
+#[thunk(name = "forum.sweep", internal)]
+fn sweep(tx: &mut Evaluation<'_>, room: &str) -> Result<(), Abort> {
+    COUNTS.delete(tx, room).map(drop)
+}
+
+mod sensors {
+    use plimsoll::thunk::Registry;
+    use uuid::Uuid;
+
+    use super::*;
+
+    /// Where a sensor is mounted.
+    #[derive(Clone, Debug, Serialize, Deserialize)]
+    enum Post {
+        Pole { height: f32 },
+        Above(Uuid, Box<Post>),
+    }
+
+    #[derive(Debug, Serialize, Deserialize, Row)]
+    #[row(table = "sensors", key = id)]
+    struct Sensor {
+        id: Uuid,
+        post: Post,
+        readings: Vec<f64>,
+        limit: Option<f64>,
+    }
+
+    #[derive(Debug, Serialize, Deserialize, thiserror::Error)]
+    enum NotMounted {
+        #[error("{0} is mounted already")]
+        Twice(Uuid),
+        #[error("{0}")]
+        #[serde(skip)]
+        Database(#[from] Abort),
+    }
+
+    const MOUNTED: Feed<Uuid, Sensor> = Feed::new("mounted", Sensor::TABLE);
+
+    #[thunk(name = "sensors.mount")]
+    fn mount(tx: &mut Evaluation<'_>, id: Uuid) -> Result<Sensor, NotMounted> {
+        if Sensor::TABLE.contains(tx, id)? {
+            return Err(NotMounted::Twice(id));
+        }
+        let sensor = Sensor {
+            id,
+            post: Post::Above(id, Box::new(Post::Pole { height: f32::NAN })),
+            readings: vec![1.5, f64::NAN, f64::NEG_INFINITY],
+            limit: None,
+        };
+        sensor.save(tx)?;
+        Ok(sensor)
+    }
+
+    #[thunk(name = "sensors.unmount")]
+    fn unmount(tx: &mut Evaluation<'_>, id: Uuid) -> Result<(), Abort> {
+        Sensor::TABLE.delete(tx, id).map(drop)
+    }
+
+    #[query(name = "sensors.mean")]
+    fn mean(_: &mut Evaluation<'_>) -> Result<f64, Abort> {
+        Ok(f64::NAN)
+    }
+
+    pub(super) fn register(registry: &mut Registry) -> Result<(), RegistryError> {
+        registry.table(Sensor::TABLE)?.feed(MOUNTED)?;
+        registry.register::<Mount>()?.register::<Unmount>()?.query::<Mean>()?;
+        Ok(())
+    }
+}
+
 fn main() -> Result<ExitCode, RegistryError> {
     let mut registry = plimsoll_cli::registry();
     registry.table(Post::TABLE)?.table(COUNTS)?;
     registry.register::<Publish>()?.register::<Fill>()?;
     registry.register::<DoubleShort>()?.register::<Double>()?;
     registry.query::<History>()?.query::<Title>()?;
-    registry.table(Notice::TABLE)?.register::<Pin>()?;
+    registry.table(Notice::TABLE)?.register::<Pin>()?.register::<Sweep>()?;
+    if std::env::var_os("FORUM_SENSORS").is_some() {
+        sensors::register(&mut registry)?;
+    }
     if std::env::var_os("FORUM_FIRST").is_none() {
         registry.feed(BOARD)?;
     }

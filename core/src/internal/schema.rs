@@ -6,7 +6,7 @@ use crate::thunk::Registry;
 use crate::thunk::query::query_id;
 use crate::thunk::schema::explorer::Explorer;
 pub use crate::thunk::schema::merge::camel_case;
-use crate::thunk::schema::merge::merge;
+use crate::thunk::schema::merge::{Merged, merge};
 pub use crate::thunk::schema::probe::{Probed, probed};
 use crate::thunk::schema::types::Form;
 pub use crate::thunk::schema::types::{Definition, Field, Type};
@@ -27,6 +27,8 @@ pub struct Interface {
     pub definitions: Vec<Definition>,
     /// Where a type is [unknown](Type::Unknown) and why, in words.
     pub gaps: Vec<String>,
+    /// The types that have lost their name to another one, in words.
+    pub clashes: Vec<String>,
 }
 
 /// The types of a thunk or query.
@@ -74,7 +76,22 @@ impl Interface {
         has_table: &dyn Fn(&str) -> bool,
         reserved: &[&str],
     ) -> Self {
-        let mut explorer = Explorer::default();
+        Self::explored(Explorer::default(), registry, has_function, has_table, reserved)
+    }
+
+    /// Describes the chosen functions and all tables, for a client that converts stored UUIDs to
+    /// text. Types of one name are told apart by their modules.
+    pub fn uniform(registry: &Registry, has_function: &dyn Fn(&ThunkId) -> bool, reserved: &[&str]) -> Self {
+        Self::explored(Explorer::uniform(), registry, has_function, &|_| true, reserved)
+    }
+
+    fn explored(
+        mut explorer: Explorer,
+        registry: &Registry,
+        has_function: &dyn Fn(&ThunkId) -> bool,
+        has_table: &dyn Fn(&str) -> bool,
+        reserved: &[&str],
+    ) -> Self {
         let mut describe = |id: ThunkId| has_function(&id).then(|| Signature::of(id, registry, &mut explorer))?;
         let mut thunks = Vec::from_iter(registry.ids().cloned().filter_map(&mut describe));
         let mut queries = Vec::from_iter(registry.queries().map(query_id).filter_map(&mut describe));
@@ -90,7 +107,11 @@ impl Interface {
         }));
 
         let gaps = std::mem::take(&mut explorer.gaps);
-        let (definitions, indexes) = merge(explorer, reserved);
+        let Merged {
+            definitions,
+            indexes,
+            clashes,
+        } = merge(explorer, reserved);
         for function in thunks.iter_mut().chain(&mut queries) {
             let types = [&mut function.arguments, &mut function.output].into_iter();
             types
@@ -110,6 +131,7 @@ impl Interface {
             feeds,
             definitions,
             gaps,
+            clashes,
         }
     }
 }

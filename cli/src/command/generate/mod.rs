@@ -1,5 +1,6 @@
 //! `generate`: the types of the program's functions and tables, for clients in other languages.
 
+mod conversions;
 mod names;
 mod python;
 mod typescript;
@@ -10,12 +11,13 @@ use plimsoll::transaction::ThunkId;
 use plimsoll_core::internal::schema::Interface;
 use serde_json::json;
 
-use super::{Answer, Failure};
+use super::{Answer, Failure, say};
+use conversions::Conversions;
 
 const ABOUT: &str = "\
 It describes what this executable has registered, and needs no cluster:
-  shop generate typescript > api.ts
-  shop generate python > api.py
+  shop generate typescript --uniform > api.ts
+  shop generate python --uniform > api.py
 
 Exit status:
   0  the source was printed
@@ -31,6 +33,10 @@ pub(crate) struct GenerateArguments {
     /// Leave the parts whose types are not known unchecked, instead of failing.
     #[arg(long)]
     allow_unknown: bool,
+    /// Make the client return every UUID as text and every float as a number, and name types of one
+    /// name after their modules.
+    #[arg(long)]
+    uniform: bool,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -42,7 +48,10 @@ enum Language {
 pub(crate) fn run(arguments: &GenerateArguments, registry: &Registry) -> Result<Answer, Failure> {
     let of_bench = plimsoll_workload::registry();
     let is_own = |id: &ThunkId| !id.name.starts_with(RESERVED_PREFIX) && !of_bench.contains(id);
-    let interface = Interface::of(registry, &is_own, &|_| true, &names::RESERVED);
+    let interface = match arguments.uniform {
+        true => Interface::uniform(registry, &is_own, &names::RESERVED),
+        false => Interface::of(registry, &is_own, &|_| true, &names::RESERVED),
+    };
     if interface.thunks.is_empty() && interface.queries.is_empty() && interface.tables.is_empty() {
         return Err(Failure::Failed(
             "this executable has no thunks, queries or tables of its own; run `generate` with the program that \
@@ -56,9 +65,14 @@ pub(crate) fn run(arguments: &GenerateArguments, registry: &Registry) -> Result<
             interface.gaps.join("\n  ")
         )));
     }
+    let remedy = if arguments.uniform { "" } else { ", or give --uniform" };
+    for clash in &interface.clashes {
+        say(format_args!("warning: {clash}; rename one of them{remedy}"));
+    }
+    let conversions = arguments.uniform.then(|| Conversions::of(&interface)).flatten();
     let source = match arguments.language {
-        Language::Typescript => typescript::source(&interface),
-        Language::Python => python::source(&interface),
+        Language::Typescript => typescript::source(&interface, conversions.as_ref()),
+        Language::Python => python::source(&interface, conversions.as_ref()),
     };
     Ok(Answer::new(&source, json!({ "source": source })))
 }

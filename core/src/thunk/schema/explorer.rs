@@ -25,12 +25,22 @@ pub(crate) struct Explorer {
     recursive: BTreeSet<TypeName>,
     /// Where a type is unknown, and why.
     pub(crate) gaps: Vec<String>,
+    /// Whether a UUID has one type in all forms, and namesakes are told apart by their paths.
+    pub(super) is_uniform: bool,
 }
 
 impl Explorer {
+    pub(crate) fn uniform() -> Self {
+        Self {
+            is_uniform: true,
+            ..Self::default()
+        }
+    }
+
     /// The type of `root`, which `what` names in a report of gaps.
     pub(crate) fn explore(&mut self, root: Probed, form: Form, what: &str) -> Type {
         self.probe.is_binary = form.is_binary();
+        self.probe.tells_uuids = self.is_uniform;
         let mut walk = Walk {
             all: self,
             root,

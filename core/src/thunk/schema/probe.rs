@@ -12,6 +12,7 @@ use serde::de::value::StrDeserializer;
 use serde::de::{
     self, DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
+use uuid::Uuid;
 
 use super::types::Type;
 use crate::codec::Datum;
@@ -116,6 +117,8 @@ impl de::Error for Stop {
 #[derive(Default)]
 pub(super) struct Probe {
     pub(super) is_binary: bool,
+    /// Whether a UUID is [`Type::Uuid`], and not the text or bytes that it asks for.
+    pub(super) tells_uuids: bool,
     steps: std::vec::IntoIter<Step>,
     found: Option<Found>,
     /// The field or element that is being read. A transparent type shows itself only here.
@@ -171,6 +174,14 @@ impl Probe {
             leads_on,
             names,
         })
+    }
+
+    /// What a type is that has asked for text or bytes, with a visitor that makes a `visited`.
+    fn uuid_or(&self, asked: Found, visited: &str) -> Found {
+        match self.tells_uuids && visited == type_name::<Uuid>() {
+            true => Found::Plain(Type::Uuid),
+            false => asked,
+        }
     }
 
     fn choose(&self, among: &[&'static str]) -> Result<&'static str, Stop> {
@@ -254,9 +265,16 @@ impl<'de> Deserializer<'de> for &mut Probe {
         deserialize_char visit_char('a') Found::Plain(Type::Char);
         deserialize_unit visit_unit() Found::Plain(Type::Null);
         deserialize_ignored_any visit_unit() Found::Plain(Type::Any);
+    }
+
+    fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
+        self.step(self.uuid_or(Found::Bytes, type_name::<V::Value>()))?;
         // As many bytes as a UUID has.
-        deserialize_bytes visit_bytes(&[1; 16]) Found::Bytes;
-        deserialize_byte_buf visit_bytes(&[1; 16]) Found::Bytes;
+        visitor.visit_bytes(&[1; 16])
+    }
+
+    fn deserialize_byte_buf<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
+        self.deserialize_bytes(visitor)
     }
 
     fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
@@ -269,7 +287,8 @@ impl<'de> Deserializer<'de> for &mut Probe {
     }
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
-        visitor.visit_str(self.text(Found::Plain(Type::Text))?)
+        let found = self.uuid_or(Found::Plain(Type::Text), type_name::<V::Value>());
+        visitor.visit_str(self.text(found)?)
     }
 
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {

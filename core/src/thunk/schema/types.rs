@@ -20,6 +20,8 @@ pub enum Type {
     Text,
     /// A string of one character.
     Char,
+    /// A UUID as a string. Only a uniform interface has it, and its clients convert stored bytes.
+    Uuid,
     /// A string, or `{"hex": ...}`.
     Bytes,
     /// An `Hlc` as an integer of 64 bits.

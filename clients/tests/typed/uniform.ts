@@ -1,0 +1,45 @@
+// Uses a client of `generate typescript --uniform`.
+
+import { Client, type Sensor } from "./sensors.js";
+
+function same<T>(found: T, expected: NoInfer<T>): void {
+  const shown = (value: T) => JSON.stringify(value, (_, part) => (typeof part === "number" ? [String(part)] : part));
+  if (shown(found) !== shown(expected)) throw new Error(`${shown(found)} is not ${shown(expected)}`);
+}
+
+function sensor(id: string, last: number): Sensor {
+  return { id, limit: null, post: { Above: [id, { Pole: { height: NaN } }] }, readings: [1.5, NaN, last] };
+}
+
+const sorted = ({ id, limit, post, readings }: Sensor): Sensor => ({ id, limit, post, readings });
+
+export async function check(node: string): Promise<void> {
+  const db = new Client([node], { deadlineMs: 90_000 });
+  // The stored bytes of the first are valid UTF-8, so a node shows them as text.
+  const ids = ["41414141-4141-4141-4141-414141414141", "ff98f0c0-0000-7000-8000-000000000000"] as const;
+  for (const id of ids) same(sorted(await db.call("sensors.mount", { id })), sensor(id, NaN));
+
+  const rows: [string, Sensor][] = [];
+  for await (const [id, row] of db.scan([], { table: "sensors" })) rows.push([id, sorted(row)]);
+  same(rows, ids.map((id) => [id, sensor(id, -Infinity)]));
+
+  const error = await db.call("sensors.mount", { id: ids[1] }).catch((error: unknown) => error);
+  same(db.refusal("sensors.mount", error), { Twice: ids[1] });
+
+  same(await db.query("sensors.mean"), NaN);
+  const stop = await new Promise<() => void>((done) => {
+    const stop = db.subscribe("sensors.mean", {}, ({ output }) => Number.isNaN(output) && done(stop));
+  });
+  stop();
+  const means = db.live("sensors.mean");
+  same((await means.next()).value, NaN);
+  same((await Promise.all([means.next(), means.return()]))[0].done, true);
+
+  const feed = db.consume("mounted", null);
+  const first = (await feed.next()).value!;
+  same(first.rows.map(([id, row]) => [id, sorted(row)]), rows);
+  await first.acknowledge();
+  await db.call("sensors.unmount", { id: ids[1] });
+  same((await feed.next()).value?.deleted, [ids[1]]);
+  await feed.return();
+}

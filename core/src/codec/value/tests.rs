@@ -213,7 +213,7 @@ fn an_output_skips_its_read_back_only_if_its_type_cannot_fail_it() {
     #[derive(Serialize, Deserialize)]
     #[serde(untagged)]
     enum Untagged {
-        Address(std::net::IpAddr),
+        Address(core::net::IpAddr),
     }
     #[derive(Serialize, Deserialize)]
     struct Renamed {

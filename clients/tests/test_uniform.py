@@ -59,4 +59,4 @@ def test_types_of_one_name_are_reported_or_named_after_their_modules() -> None:
     assert "_Converting" not in plain.stdout
     assert uniform.stderr == ""
     assert "type SensorsPost =" in uniform.stdout and "interface Post {" in uniform.stdout
-    assert "SensorRow" in plain.stdout and "SensorRow" not in uniform.stdout
+    assert "id: plimsoll.Bytes" not in uniform.stdout

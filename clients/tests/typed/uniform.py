@@ -33,8 +33,8 @@ ROWS = [(id, sensor(id, -math.inf)) for id in IDS]
 def check(db: Client) -> None:
     for id in IDS:
         same(db.call("sensors.mount", {"id": id}), sensor(id, math.nan))
-    rows: list[tuple[str, Sensor]] = list(db.scan(table="sensors"))
-    same(rows, ROWS)
+    same(list(db.scan(table="sensors")), ROWS)
+    assert all(key.upper() == row["id"].upper() for key, row in db.scan(table="sensors"))
     try:
         db.call("sensors.mount", {"id": IDS[1]})
     except Aborted as error:

@@ -1,6 +1,6 @@
 // Uses a client of `generate typescript --uniform`.
 
-import { Client, type Sensor } from "./sensors.js";
+import { Client, type Sensor, type SensorRow } from "./sensors.js";
 
 function same<T>(found: T, expected: NoInfer<T>): void {
   const shown = (value: T) => JSON.stringify(value, (_, part) => (typeof part === "number" ? [String(part)] : part));
@@ -11,7 +11,7 @@ function sensor(id: string, last: number): Sensor {
   return { id, limit: null, post: { Above: [id, { Pole: { height: NaN } }] }, readings: [1.5, NaN, last] };
 }
 
-const sorted = ({ id, limit, post, readings }: Sensor): Sensor => ({ id, limit, post, readings });
+const sorted = ({ id, limit = null, post, readings }: SensorRow): Sensor => ({ id, limit, post, readings });
 
 export async function check(node: string): Promise<void> {
   const db = new Client([node], { deadlineMs: 90_000 });

@@ -242,7 +242,8 @@ def test_one_retry_after_an_outage_charges_each_order_once(
 
     prometheus = Prometheus(shop.directory, shop.urls)
     prometheus.fires("JobsStuck")
-    assert shop.metric("jobs_failed") == shop.metric(f'action_failed{{action="{ACTION}"}}') == unpaid
+    assert shop.metric("jobs_failed") == unpaid
+    assert shop.metric(f'action_failed{{action="{ACTION}"}}') == unpaid
     page.goto(shop.urls[0])
     expect(page.locator("#problems")).to_contain_text(f"Actions {ACTION} have failed ({unpaid})")
     if directory := os.environ.get("SCREENSHOTS"):
@@ -257,4 +258,4 @@ def test_one_retry_after_an_outage_charges_each_order_once(
     assert shop.output("plimsoll", "jobs", "--failed") == ""
     expect(page.locator("#problems")).not_to_contain_text(ACTION)
     prometheus.stays_silent()
-    print(f"{unpaid} orders, {provider.calls.total()} calls, {shop.lost_attempts():.0f} lost attempts")
+    print(f"{unpaid} orders, {provider.calls.total()} calls, {shop.lost_attempts():.0f} lost")

@@ -204,7 +204,8 @@ def test_a_feed_whose_consumer_has_been_away_for_hours(tmp_path, shims):
             pass
         post("feeds/board/acknowledge", mark=batch["mark"])
         post("call/forum.pin", ids=[1], text="closed", seconds=86_400)
-        assert re.search(r"feed board: lag \d+ s, lapses in 16[78] h", run(*cluster.command("tables")))
+        listed = run(*cluster.command("tables"))
+        assert re.search(r"feed board: lag \d+ s, lapses in 16[78] h", listed)
         tables = json.loads(run(*cluster.command("tables", "--json")))["tables"]
         [feed] = [feed for table in tables for feed in table.get("feeds", [])]
         assert feed["name"] == "board" and feed["lag_ms"] > 0 and feed["lapses_in_ms"] > 6e8

@@ -118,7 +118,7 @@ impl World {
             registry,
             rows: Rows(BTreeMap::new()),
             level: Level::CURRENT,
-            now_ms: 1_000,
+            now_ms: 1_800_000_000_000,
             commits: 0,
             is_down: false,
             kinds: kinds.to_vec(),

@@ -23,6 +23,7 @@ mod members;
 mod moves;
 mod poison;
 mod recovery;
+mod regroup;
 mod repair;
 mod serve;
 mod silence;

@@ -96,8 +96,11 @@ async fn a_rebuild_passes_over_a_quarantined_source() {
         [3, 1, 2].map(|number| format!("node-{number}")),
         cluster.folder.join("new"),
     );
-    let rebuild = Plimsoll::rebuild(sources.map(|name| cluster.folder.join(name)));
-    rebuild.into_embedded(&new, 1).unwrap();
+    let rebuild = || Plimsoll::rebuild(sources.iter().map(|name| cluster.folder.join(name)));
+    // Feeds would go on, although their consumers may have read from that node.
+    let refusal = rebuild().groups(2).into_embedded(&new, 1).unwrap_err().to_string();
+    assert!(refusal.contains("node-3: it is quarantined"), "{refusal}");
+    rebuild().into_embedded(&new, 1).unwrap();
     assert_eq!(balance(&embedded(&new, 1).open().await.unwrap()).await, Some(0));
 }
 

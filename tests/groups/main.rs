@@ -14,6 +14,7 @@ mod evaluation;
 mod map;
 mod moves;
 mod open;
+mod regroup;
 mod safeguards;
 
 use plimsoll::groups::Rule;

@@ -1,6 +1,6 @@
 //! `init`: the folders with which a new cluster begins.
 
-mod rules;
+pub(super) mod rules;
 
 use std::path::PathBuf;
 

@@ -1,5 +1,6 @@
 //! `rebuild`: the data directories of a new database, from those of a stopped one.
 
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
@@ -7,19 +8,27 @@ use plimsoll::Plimsoll;
 use plimsoll::key::Key;
 use plimsoll::runtime::{OpenError, Rebuilt};
 use plimsoll::thunk::Registry;
+use plimsoll_core::internal::rebuild::{ReportsStages, Stage};
 use serde_json::json;
 
+use super::init::rules;
 use super::{Answer, Failure, say};
 use crate::ask::access::node_number;
+use crate::stderr;
 
 const ABOUT: &str = "\
 Use it to keep one replica after all have diverged, to turn an embedded database into a cluster,
-to change its number of replicas, or to migrate a cluster of format 1. Stop the database first.
+to change its number of replicas or its groups, or to migrate a cluster of format 1. Stop the
+database first.
 
 The state of the first source is kept. Further sources add the transactions that it has not
 evaluated, so give the directories of all members if you can. No source is changed.
-With groups, the sources must together hold every group, and the rules of placement are kept.
-Feeds start over, so their consumers copy their tables again.
+With groups, the sources must together hold every group.
+
+Without --groups, the groups and their rules are kept, and feeds start over.
+With it, the keys are placed anew as by `init`, so run it with the program that registers your
+tables. It needs a majority of each group. Retries, jobs, actions and feeds go on.
+
 With --nodes or --members, move each DIR/node-N to its machine and pass it to
 `plimsoll serve --folder`.
 
@@ -44,6 +53,12 @@ pub(crate) struct RebuildArguments {
     /// Write an embedded database with this many replicas into DIR.
     #[arg(long, value_name = "N", group = "shape", value_parser = clap::value_parser!(u32).range(1..=31))]
     replicas: Option<u32>,
+    /// Divide the keys anew among this many groups; 1 means none.
+    #[arg(long, value_name = "N")]
+    groups: Option<u32>,
+    /// TOML file with all rules of placement, as for `init`. The old rules are not kept.
+    #[arg(long, value_name = "FILE", requires = "groups")]
+    place: Option<PathBuf>,
     /// Directory to write into, created if missing.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
@@ -53,7 +68,19 @@ pub(crate) struct RebuildArguments {
 }
 
 pub(crate) fn run(arguments: &RebuildArguments, thunks: Registry) -> Result<Answer, Failure> {
+    let placed = arguments.place.as_deref().map(|path| rules::read(path, &thunks));
+    let (rules, mistakes) = placed.transpose().map_err(Failure::Usage)?.unwrap_or_default();
+    for mistake in mistakes {
+        say(format_args!("warning: {mistake}"));
+    }
     let mut rebuild = Plimsoll::rebuild(&arguments.sources).registry(thunks);
+    if let Some(groups) = arguments.groups {
+        rebuild = rebuild.groups(groups).place(rules);
+    }
+    let shows_progress = arguments.groups.is_some() && io::stderr().is_terminal();
+    if shows_progress {
+        rebuild = rebuild.reporting(show);
+    }
     if !arguments.typed.is_empty() {
         rebuild = rebuild.typed_keys(arguments.typed.iter().map(|prefix| Key::from(prefix.as_str())));
     }
@@ -71,7 +98,11 @@ pub(crate) fn run(arguments: &RebuildArguments, thunks: Registry) -> Result<Answ
             nodes.into_iter().map(|(_, folder)| folder).collect(),
         ),
     };
+    if shows_progress {
+        overwrite_line("");
+    }
     let rebuilt = rebuilt.map_err(|error| match error {
+        OpenError::Groups(_) if arguments.groups.is_some() => Failure::Usage(error.to_string()),
         OpenError::Twice(_) | OpenError::Replicas { .. } => Failure::Usage(error.to_string()),
         error => Failure::Failed(error.to_string()),
     })?;
@@ -85,6 +116,19 @@ pub(crate) fn run(arguments: &RebuildArguments, thunks: Registry) -> Result<Answ
         json["torn"] = rebuilt.torn.iter().map(ToString::to_string).collect();
     }
     Ok(Answer::new(folders.join("\n") + "\n", with_left_out(json, &rebuilt)))
+}
+
+fn show(stage: Stage) {
+    overwrite_line(&match stage {
+        Stage::Gathering => "step 1 of 3: copying and verifying the sources".to_owned(),
+        Stage::Dividing { percent } => format!("step 2 of 3: dividing the rows, {percent} %"),
+        Stage::Seeding { replica, replicas } => format!("step 3 of 3: writing replica {replica} of {replicas}"),
+    });
+}
+
+/// Replaces the terminal's last line, and leaves the cursor at its start.
+fn overwrite_line(text: &str) {
+    stderr::write(format!("\r{text:<50}\r").as_bytes());
 }
 
 /// Warns unless the directories of a majority were read. Those hold every acknowledged transaction.

@@ -18,7 +18,7 @@ use crate::thunk::Order;
 use crate::time::{Hlc, Timestamp};
 
 /// A replica has this key from its first feed on, which spares all others a scan when they open.
-const HAS_FEEDS: &[u8] = b"\xff\xfffeeds";
+pub(crate) const HAS_FEEDS: &[u8] = b"\xff\xfffeeds";
 
 /// The writes of one record.
 #[derive(Clone, Copy)]

@@ -16,6 +16,12 @@ fn key(place: &[u8]) -> Key {
     Key::new([&SYSTEM_PREFIX[..], b"map", place].concat())
 }
 
+/// Whether `row` is the key of a row of the map.
+pub(crate) fn is_of_map(row: &Key) -> bool {
+    let number = row.as_bytes().strip_prefix(key(&[]).as_bytes());
+    number.is_some_and(|number| number.len() == size_of::<u32>())
+}
+
 impl Computed {
     /// The writes of the map, for a root group that has evaluated up to `bound`.
     pub(crate) fn of_map(map: &GroupMap, bound: Hlc) -> Self {

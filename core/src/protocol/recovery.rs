@@ -329,6 +329,12 @@ impl Recovered {
         &self.mismatches
     }
 
+    /// Whether two groups differ, and no administrator has accepted that.
+    pub(crate) fn has_open_mismatch(&self) -> bool {
+        let last = BTreeMap::from_iter(self.mismatches.iter().map(|mismatch| (mismatch.groups, mismatch)));
+        last.into_values().any(Mismatch::is_open)
+    }
+
     /// The peers that the node had met, with its last notes on them.
     pub(crate) fn acquaintances(&self) -> impl Iterator<Item = Acquaintance> {
         self.met.values().copied()

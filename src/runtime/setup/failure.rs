@@ -51,7 +51,7 @@ pub enum OpenError {
     /// The folder was made with another number of groups, or with other rules.
     #[error(
         "{} was created with `groups({found})`, and {}; open it with its original groups and rules. To change them, \
-         restore a backup into a new database",
+         run `plimsoll rebuild --groups`",
         folder.display(),
         difference.as_deref().unwrap_or("its keys were placed by other rules")
     )]

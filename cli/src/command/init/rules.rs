@@ -29,7 +29,7 @@ struct Entry {
 
 /// Reads the rules, and lists those that look mistaken. That is no error, because a table need not
 /// be registered. The error says in words what is wrong with the file.
-pub(super) fn read(path: &Path, registry: &Registry) -> Result<(Vec<Rule>, Vec<String>), String> {
+pub(crate) fn read(path: &Path, registry: &Registry) -> Result<(Vec<Rule>, Vec<String>), String> {
     let shown = path.display();
     let text = plimsoll::text::read(path).map_err(|error| format!("{shown}: cannot be read: {error}"))?;
     let file: File = toml::from_str(&text).map_err(|error| format!("{shown}: {error}"))?;

@@ -5,6 +5,7 @@
 //! See `docs/operate/recovery.md#rebuilding`. Tests: `tests/deploys/rebuild.rs`, and the
 //! simulator's afterlife.
 
+mod divide;
 mod groups;
 mod replay;
 mod results;
@@ -17,6 +18,7 @@ use crate::id::GroupId;
 use crate::thunk::{Effects, Registry, View};
 use crate::time::Timestamp;
 use crate::transaction::Transaction;
+pub use divide::{Division, ReportsStages, Stage, check_divisible, divide};
 pub use results::Executable;
 use results::{Results, Unreplayed};
 pub use sources::{RebuildError, Source, Sources};

@@ -2,9 +2,10 @@
 //!
 //! The core puts the versions together. Every new replica gets them, and begins a log of its own.
 //! The sources are only read. See `docs/operate/recovery.md#rebuilding`. Tests:
-//! `tests/deploys/rebuild.rs`.
+//! `tests/deploys/rebuild.rs` and `tests/groups/regroup.rs`.
 
 pub(super) mod files;
+mod regrouping;
 mod source;
 
 use std::collections::BTreeMap;
@@ -13,11 +14,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, thread};
 
-use plimsoll_core::internal::rebuild::{Executable, Gathered, Sources, gather, gather_by};
+use plimsoll_core::internal::rebuild::{
+    Executable, Gathered, ReportsStages, Sources, Stage, check_divisible, gather, gather_by,
+};
 
 use super::first_format;
 use crate::codec::Dialect;
-use crate::groups::Layout;
+use crate::groups::{GroupMap, GroupsError, Layout, Rule};
 use crate::id::{GroupId, NodeId, TransactionId};
 use crate::key::Key;
 use crate::replica::{DiskState, Genesis, Seed, StateOptions, save_layout};
@@ -29,6 +32,7 @@ use crate::runtime::threads::stack::EVALUATION_STACK_BYTES;
 use crate::runtime::time::wall;
 use crate::thunk::{Registry, Thunk, ThunkList};
 use crate::time::Hlc;
+use regrouping::{Asked, Regrouping, copies_on_first_disk};
 use source::Directories;
 
 /// Log filters know this module by its released path.
@@ -44,6 +48,9 @@ pub struct Rebuild {
     sources: Vec<PathBuf>,
     thunks: Thunks,
     typed: Option<Vec<Key>>,
+    /// `None` keeps the groups and their rules.
+    asked: Option<Asked>,
+    report: fn(Stage),
 }
 
 /// The result of a rebuild.
@@ -117,44 +124,52 @@ fn seed_replica(
     Ok(())
 }
 
-/// The layout of a new cluster with groups. It keeps the old number of zones if that is above one
-/// and divides the nodes. Otherwise it has three, or every node holds every group.
+/// The layout of the new database, if it is a cluster with groups.
 fn layout_for(
     sources: &Sources,
     directories: &Directories,
+    regrouping: Option<&Regrouping>,
     nodes: &[NodeId],
     is_embedded: bool,
 ) -> Result<Option<Layout>, OpenError> {
     let kept = sources.kept();
+    if let Some(Regrouping { map, .. }) = regrouping {
+        let has_layout = !is_embedded && map.all().len() > 1;
+        return Ok(has_layout
+            .then(|| zoned(map, kept.layout.as_ref(), nodes))
+            .transpose()?);
+    }
     // The two keep the outcome of an id in different groups, so a retry could take effect twice.
     if kept.groups > 0 && kept.layout.is_none() != is_embedded {
         return Err(directories.fault(
             kept,
             "it has groups, so a cluster can only be rebuilt as a cluster, and an embedded database as an embedded \
-             one; for anything else, take a backup or an export of the running database",
+             one, unless you give `--groups` and the rules of placement again",
         ));
     }
     let Some(old) = &kept.layout else { return Ok(None) };
-    let zones = [old.members(GroupId::FIRST).len(), 3]
-        .into_iter()
-        .find(|zones| *zones > 1 && nodes.len().is_multiple_of(*zones));
-    Ok(Some(Layout::zoned(
-        old.map().clone(),
-        nodes,
-        zones.unwrap_or(nodes.len()) as u32,
-    )?))
+    Ok(Some(zoned(old.map(), Some(old), nodes)?))
+}
+
+/// A layout that keeps the old number of zones if that is above one and divides the nodes.
+/// Otherwise it has three, or every node holds every group.
+fn zoned(map: &GroupMap, old: Option<&Layout>, nodes: &[NodeId]) -> Result<Layout, GroupsError> {
+    let old_zones = old.map(|old| old.members(GroupId::FIRST).len());
+    let mut candidates = old_zones.into_iter().chain([3]);
+    let zones = candidates.find(|zones| *zones > 1 && nodes.len().is_multiple_of(*zones));
+    Layout::zoned(map.clone(), nodes, zones.unwrap_or(nodes.len()) as u32)
 }
 
 impl Plimsoll {
     /// Begins to build a new database from the folders of one that is not running. Use it to change
-    /// the number of replicas, to turn an embedded database into a cluster or back, and to go on
-    /// after the replicas have diverged.
+    /// the number of replicas or the [groups](Rebuild::groups), to turn an embedded database into a
+    /// cluster or back, and to go on after the replicas have diverged.
     ///
     /// A source is the folder of a node, of an embedded database, or `replica-N` in that. The state
     /// of the first one that is not quarantined is kept. The others only add transactions that it
     /// has not evaluated. No source is changed, and the new database shares no identity with them.
     /// With groups, the sources must together hold every group. [Feeds](crate::guide::feeds) start
-    /// over.
+    /// over, unless the groups are given anew.
     ///
     /// ```
     /// # #[tokio::main]
@@ -179,7 +194,15 @@ impl Plimsoll {
             sources: sources.into_iter().map(|source| source.as_ref().to_owned()).collect(),
             thunks: Thunks::of(Registry::with_builtins()),
             typed: None,
+            asked: None,
+            report: |_| {},
         }
+    }
+}
+
+impl ReportsStages for Rebuild {
+    fn reporting(self, report: fn(Stage)) -> Self {
+        Self { report, ..self }
     }
 }
 
@@ -210,13 +233,33 @@ impl Rebuild {
         self
     }
 
+    /// Divides the keys anew among so many [groups](crate::groups); with 1, the new database has
+    /// none. Rows keep their timestamps, and retries, jobs, actions and feeds go on.
+    ///
+    /// The old rules of placement are not kept. As in a new database, they follow from the tables
+    /// of the [registry](Rebuild::registry), and from [`place`](Rebuild::place). The sources must
+    /// be a majority of each group, and none may be quarantined.
+    pub fn groups(mut self, count: u32) -> Self {
+        self.asked.get_or_insert_default().groups = Some(count);
+        self
+    }
+
+    /// Adds rules that say where keys are kept, and divides the keys anew as
+    /// [`groups`](Rebuild::groups) does. Without that call the number of groups stays. Open an
+    /// embedded database with the same rules afterwards.
+    pub fn place(mut self, rules: impl IntoIterator<Item = Rule>) -> Self {
+        self.asked.get_or_insert_default().rules.extend(rules);
+        self
+    }
+
     /// Writes an embedded database of so many replicas into `folder`, which must be empty or
     /// missing. It blocks while it copies the data once for each replica.
     ///
     /// # Errors
     ///
     /// A source is in use, damaged, or of another database, a thunk is missing, or the folder
-    /// cannot be written. What was written by then cannot be opened: delete it.
+    /// cannot be written. With other groups, also if a transaction may be missing or something
+    /// cannot be carried over. What was written by then cannot be opened: delete it.
     pub fn into_embedded(self, folder: impl AsRef<Path>, replicas: u32) -> Result<Rebuilt, OpenError> {
         let folder = folder.as_ref();
         let genesis = storage::new_genesis((1..=replicas).map(NodeId::new))?;
@@ -259,7 +302,17 @@ impl Rebuild {
         let registry = Arc::new(self.thunks.into_registry()?);
         let scratch = outer[0].join(SCRATCH);
         let (mut directories, sources) = Directories::open(&absolute(&self.sources)?, scratch.join("kept"))?;
-        let layout = layout_for(&sources, &directories, &genesis.first.members, is_embedded)?;
+        let regrouping = self
+            .asked
+            .map(|asked| Regrouping::new(asked, &sources, &registry, is_embedded));
+        let regrouping = regrouping.transpose()?;
+        let nodes = &genesis.first.members;
+        let layout = layout_for(&sources, &directories, regrouping.as_ref(), nodes, is_embedded)?;
+        let report = if regrouping.is_some() { self.report } else { |_| {} };
+        if regrouping.is_some() {
+            check_divisible(&sources).map_err(|error| directories.explain(error))?;
+        }
+        report(Stage::Gathering);
         // Opening makes an empty folder private, which it would not do with files in it.
         outer
             .iter()
@@ -284,11 +337,31 @@ impl Rebuild {
         });
         let copied = gathered.and_then(|mut gathered| {
             let at = gathered.bound();
-            gathered.end_subscriptions(&sources, Hlc::from_unix_millis(wall().unix_millis()))?;
-            let states = std::mem::take(&mut gathered.states).into_iter();
-            let bounds = BTreeMap::from_iter(states.map(|(group, state)| (group, state.flushed())));
-            for (folder, node) in folders.iter().zip(&genesis.first.members) {
-                seed_replica(&directories.gathered, bounds.clone(), folder, *node, layout.as_ref())?;
+            let (versions, bounds) = match &regrouping {
+                Some(regrouping) => {
+                    let divided = scratch.join("divided");
+                    let copies = copies_on_first_disk(outer, folders.len(), layout.as_ref());
+                    let bounds = regrouping.write(&sources, &gathered, &divided, copies, report);
+                    let bounds = bounds.map_err(|error| directories.explain(error))?;
+                    gathered.states.clear();
+                    // The new replicas need its space.
+                    let old = &directories.gathered;
+                    fs::remove_dir_all(old).map_err(files::failed(old, "remove it"))?;
+                    (divided, bounds)
+                }
+                None => {
+                    gathered.end_subscriptions(&sources, Hlc::from_unix_millis(wall().unix_millis()))?;
+                    let states = std::mem::take(&mut gathered.states).into_iter();
+                    let bounds = BTreeMap::from_iter(states.map(|(group, state)| (group, state.flushed())));
+                    (directories.gathered.clone(), bounds)
+                }
+            };
+            for (index, (folder, node)) in folders.iter().zip(nodes).enumerate() {
+                report(Stage::Seeding {
+                    replica: index + 1,
+                    replicas: folders.len(),
+                });
+                seed_replica(&versions, bounds.clone(), folder, *node, layout.as_ref())?;
             }
             Ok((at, gathered))
         });

@@ -238,6 +238,7 @@ fn all_features_hold_together_in_many_seeds() {
         "divergence",
         "rebuild",
         "afterlife-rebuilt",
+        "afterlife-regrouped",
         "afterlife-restored",
         "feed-started-over",
         "lasting-hung-disk",

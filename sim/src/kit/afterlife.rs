@@ -1,9 +1,10 @@
-//! The afterlife of a run: its database is rebuilt, or restored to an earlier moment, and the same
-//! clients, workers and feed go on with the new one, under the same checks.
+//! The afterlife of a run: its database is rebuilt, perhaps with other groups, or restored to an
+//! earlier moment. The same clients, workers and feed go on with the new one, under the same checks.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use plimsoll::groups::GroupMap;
 use plimsoll::key::{Key, Value};
 use plimsoll::thunk::{Registry, Restoring};
 use plimsoll::time::Timestamp;
@@ -19,7 +20,7 @@ use super::seen::Sight;
 use super::state::Entries;
 use super::{Kit, drawn};
 use crate::clock::START_UNIX_MS;
-use crate::scenario::{Problem, Scenario};
+use crate::scenario::{GroupsConfig, Problem, Scenario};
 use crate::world::afterlife::Rebuilt;
 use crate::world::consumer::Sink;
 
@@ -88,6 +89,32 @@ pub(super) fn restore(backup: &Entries) -> Vec<Drawn> {
 }
 
 impl Kit {
+    /// For half of the seeds, the groups that rebuilds give the database instead of its own, and
+    /// their map. `None` among them stands for a database without groups.
+    pub(super) fn regrouped(&self, scenario: &Scenario, seed: u64) -> Option<(Option<GroupsConfig>, GroupMap)> {
+        let mut random = Seed(seed).stream("kit.regroup");
+        if self.features.afterlife.is_none() || random.chance(0.5) {
+            return None;
+        }
+        let count = 1 + random.below(4) as u32;
+        let old = scenario.world.groups.clone().unwrap_or_default();
+        let mut next = scenario.clone();
+        next.faults = Default::default();
+        next.world.groups = (count > 1).then(|| GroupsConfig {
+            count,
+            members: old.members.iter().cycle().take(count as usize).cloned().collect(),
+            place: Vec::new(),
+            spans: Vec::new(),
+            ..old
+        });
+        // The nodes of the scenario may not suit these groups.
+        let map = match self.placed(&next).check().ok()?.layout() {
+            Some(layout) => layout.map().clone(),
+            None => GroupMap::new(1, []).expect("one group is possible"),
+        };
+        Some((next.world.groups, map))
+    }
+
     /// Runs the afterlife of `run`, and adds its verdicts to that.
     pub(super) fn live_on(
         &self,
@@ -99,8 +126,16 @@ impl Kit {
         let mut random = Seed(seed).stream("kit.afterlife");
         let count = remains.backups.len() as u64;
         let backup = (count > 0).then(|| remains.backups.swap_remove(random.below(count) as usize));
+        let mut scenario = scenario.clone();
         let (kind, data) = match (remains.rebuilt, backup) {
-            (Some(rebuilt), backup) if backup.is_none() || random.chance(0.5) => ("rebuilt", Data::Rebuilt(rebuilt)),
+            (Some(rebuilt), backup) if backup.is_none() || random.chance(0.5) => match &rebuilt.regrouped_sink {
+                Some(sink) => {
+                    remains.sink = Rc::clone(sink);
+                    (scenario.world.groups, _) = self.regrouped(&scenario, seed).expect("the rebuild has had its map");
+                    ("regrouped", Data::Rebuilt(rebuilt))
+                }
+                None => ("rebuilt", Data::Rebuilt(rebuilt)),
+            },
             (_, Some(backup)) => ("restored", Data::Backup(backup)),
             (_, None) => {
                 run.faults.insert("afterlife-left-out".to_owned(), 1);
@@ -117,7 +152,7 @@ impl Kit {
             sink: remains.sink,
             data,
         };
-        let (after, _) = self.live(scenario, random.bits(), None, Some(&origin))?;
+        let (after, _) = self.live(&scenario, random.bits(), None, Some(&origin))?;
 
         run.faults.insert(format!("afterlife-{kind}"), 1);
         run.committed += after.committed;

@@ -139,14 +139,8 @@ impl Kit {
         origin: Option<&Origin>,
     ) -> Result<(SeedRun, Remains), Vec<Problem>> {
         let (is_first, later_us) = (origin.is_none(), origin.map_or(0, |origin| origin.later_us));
-        let mut placed = scenario.clone();
-        if let Some(groups) = &mut placed.world.groups {
-            groups.rules = [
-                implied_rules(&self.kinds.registry(), &groups.rules),
-                groups.rules.clone(),
-            ]
-            .concat();
-        }
+        let regrouped = self.regrouped(scenario, seed).filter(|_| is_first);
+        let placed = self.placed(scenario);
         let (scenario, topology) = (&placed, placed.check()?);
         let compile = |kinds: &Kinds, number: u64| {
             let mut registry = kinds.registry();
@@ -253,8 +247,10 @@ impl Kit {
         }
         let wrong_upto =
             (self.features.diverges && is_first).then(|| world.let_diverge(Seed(seed).stream("divergence")));
-        let rebuilds = (self.features.afterlife.is_some() && is_first)
-            .then(|| world.rebuild_on_the_side(registries.clone(), Seed(seed).stream("rebuilds")));
+        let rebuilds = (self.features.afterlife.is_some() && is_first).then(|| {
+            let new_map = regrouped.map(|(_, map)| map);
+            world.rebuild_on_the_side(registries.clone(), new_map, Seed(seed).stream("rebuilds"))
+        });
         let sink = origin.map(|origin| Rc::clone(&origin.sink)).unwrap_or_default();
         if let Some(table) = self.features.fed_table {
             world.add_consumer(table, Rc::clone(&sink), Seed(seed).stream("consumer"));
@@ -379,6 +375,19 @@ impl Kit {
             unregistered,
         };
         Ok((run, remains))
+    }
+
+    /// The scenario with the rules that the tables imply.
+    pub(super) fn placed(&self, scenario: &Scenario) -> Scenario {
+        let mut placed = scenario.clone();
+        if let Some(groups) = &mut placed.world.groups {
+            groups.rules = [
+                implied_rules(&self.kinds.registry(), &groups.rules),
+                groups.rules.clone(),
+            ]
+            .concat();
+        }
+        placed
     }
 
     /// Adds the faults that no scenario can express. Returns the poison calls, if there are any.

@@ -9,17 +9,21 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use plimsoll::groups::GroupMap;
 use plimsoll::id::GroupId;
 use plimsoll::key::{Direction, Key, KeyRange};
-use plimsoll::replica::ReplicaState;
+use plimsoll::replica::{DiskState, ReplicaState, StateOptions};
 use plimsoll::store::disk::{Disk, SimulatedDisk};
 use plimsoll::store::{StoreError, Versions};
 use plimsoll::thunk::Registry;
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Versioned;
-use plimsoll_core::internal::rebuild::{Executable, Gathered, RebuildError, Source, Sources, Workspace, gather};
+use plimsoll_core::internal::rebuild::{
+    Division, Executable, Gathered, RebuildError, Source, Sources, Workspace, check_divisible, divide, gather,
+};
 use plimsoll_workload::random::Stream;
 
+use super::consumer::{FeedCopy, Sink};
 use super::host::{Host, entries};
 use super::outcome::{Content, Rule};
 use super::section::Section;
@@ -38,12 +42,16 @@ pub(crate) struct Rebuilt {
     /// The versions of all groups, and their bound.
     disk: Arc<dyn Disk>,
     pub(crate) bound: Hlc,
+    /// If it has other groups, the feed's sink at that moment, from which the feed must go on.
+    pub(crate) regrouped_sink: Option<Rc<RefCell<Sink>>>,
 }
 
 pub(super) struct Rebuilds {
     random: Stream,
     /// The programs that the operator has, in the order of the hashes of their executables.
     programs: Vec<Arc<Registry>>,
+    /// The groups that the new database gets instead of the old ones, unless a source has diverged.
+    new_map: Option<GroupMap>,
     /// When the next ones are due.
     due_us: Vec<u64>,
     epochs_seen: usize,
@@ -88,12 +96,14 @@ impl<C: Clients> World<C> {
     pub(crate) fn rebuild_on_the_side(
         &mut self,
         programs: Vec<Arc<Registry>>,
+        new_map: Option<GroupMap>,
         mut random: Stream,
     ) -> Rc<RefCell<Vec<Rebuilt>>> {
         let rebuilds = self.rebuilds.insert(Rebuilds {
             due_us: vec![self.load_us / 4 + random.below(self.load_us / 2)],
             random,
             programs,
+            new_map,
             epochs_seen: 0,
             done: Rc::default(),
         });
@@ -179,7 +189,13 @@ impl<C: Clients> World<C> {
                 match gather(&sources, &bench, program) {
                     Ok(gathered) if gathered.cut_short.is_some() => {}
                     Ok(gathered) if gathered.may_have_lost(&sources) => return Err("rebuild-without-majority"),
-                    Ok(gathered) => return finish(gathered, &sources, bench.new, evaluated),
+                    Ok(gathered) => {
+                        let content = content_of(&gathered, evaluated).ok_or("rebuild-left-out")?;
+                        return match own.new_map.as_ref().filter(|_| check_divisible(&sources).is_ok()) {
+                            Some(map) => self.regroup(&gathered, &sources, map, content),
+                            None => Ok(finish(gathered, &sources, bench.new, content)),
+                        };
+                    }
                     Err(RebuildError::Refused { .. }) => break,
                     Err(_) if is_damaged => break,
                     Err(error) => {
@@ -191,6 +207,54 @@ impl<C: Clients> World<C> {
             }
         }
         Err("rebuild-refused")
+    }
+
+    /// Divides a rebuild that has lost nothing among the groups of `map`.
+    fn regroup(
+        &mut self,
+        gathered: &Gathered,
+        sources: &Sources,
+        map: &GroupMap,
+        content: Content,
+    ) -> Result<Rebuilt, &'static str> {
+        let disk: Arc<dyn Disk> = Arc::new(SimulatedDisk::new(0));
+        let division = Division {
+            map,
+            create: &|group| Ok(Section::of(&disk, group)),
+            copies: 1,
+            report: &|_| {},
+        };
+        let bounds = divide(sources, gathered, &division).map_err(|error| {
+            let what = format!("a whole rebuild cannot be regrouped: {error:?}");
+            self.hosts[0].breach(Rule::Storage, what);
+            "rebuild-refused"
+        })?;
+        let registry = gathered.states[&GroupId::ROOT].executor().shared_registry();
+        let open = |group: &GroupId| {
+            let state = DiskState::open(
+                Section::of(&disk, *group),
+                Arc::clone(&registry),
+                StateOptions::default(),
+            );
+            (*group, state.expect("the new disk has no faults"))
+        };
+        let states = BTreeMap::from_iter(bounds.keys().map(open));
+        // The old rows are compared with the replay, and the afterlife is replayed from the new.
+        let rows_of = |entries: &[(Key, Versioned)]| {
+            BTreeMap::from_iter(entries.iter().filter(|(key, _)| !key.is_system()).cloned())
+        };
+        let entries = all_entries(&states);
+        if rows_of(&entries) != rows_of(&all_entries(&gathered.states)) {
+            self.hosts[0].breach(Rule::Storage, "regrouping has changed the rows".to_owned());
+        }
+        let sink = self.feed_copy.as_ref().map(FeedCopy::carried_over).unwrap_or_default();
+        Ok(Rebuilt {
+            content,
+            entries,
+            disk,
+            bound: bounds[&GroupId::ROOT],
+            regrouped_sink: Some(Rc::new(RefCell::new(sink))),
+        })
     }
 
     /// The highest snapshot that some running replica of each group has evaluated.
@@ -205,36 +269,38 @@ impl<C: Clients> World<C> {
     }
 }
 
-fn finish(
-    mut gathered: Gathered,
-    sources: &Sources,
-    disk: Arc<dyn Disk>,
-    evaluated: Hlc,
-) -> Result<Rebuilt, &'static str> {
-    // The root group of a database with groups has only their map.
-    let roots = usize::from(gathered.states.len() > 1);
+/// The states that own keys. The root group of a database with groups has only their map.
+fn owners(states: &BTreeMap<GroupId, DiskState>) -> impl Iterator<Item = &DiskState> {
+    states.values().skip(usize::from(states.len() > 1))
+}
+
+fn all_entries(states: &BTreeMap<GroupId, DiskState>) -> Vec<(Key, Versioned)> {
+    let (at, all) = (Timestamp::last_at(Hlc::MAX), KeyRange::from(Key::default()));
+    let versions = owners(states).map(|state| state.executor().versions());
+    Vec::from_iter(versions.flat_map(|one| one.scan(&all, at, usize::MAX, Direction::Forward)))
+}
+
+/// What a rebuild holds at the snapshot `evaluated`, if it still has that.
+fn content_of(gathered: &Gathered, evaluated: Hlc) -> Option<Content> {
     // If the rebuild has ended below that snapshot, no record may lie between the two.
     let at = evaluated.min(gathered.bound());
-    let parts = gathered.states.values().skip(roots).map(|state| entries(state, at));
-    let content = Content {
+    let parts = owners(&gathered.states).map(|state| entries(state, at));
+    Some(Content {
         at: evaluated,
-        entries: parts.collect::<Option<Vec<_>>>().ok_or("rebuild-left-out")?.concat(),
-    };
+        entries: parts.collect::<Option<Vec<_>>>()?.concat(),
+    })
+}
+
+fn finish(mut gathered: Gathered, sources: &Sources, disk: Arc<dyn Disk>, content: Content) -> Rebuilt {
     let now = gathered.bound();
     gathered
         .end_subscriptions(sources, now)
         .expect("the new disk has no faults");
-    let (bound, all) = (gathered.bound(), KeyRange::from(Key::default()));
-    let versions = gathered
-        .states
-        .values()
-        .skip(roots)
-        .map(|state| state.executor().versions());
-    let entries = versions.flat_map(|one| one.scan(&all, Timestamp::last_at(bound), usize::MAX, Direction::Forward));
-    Ok(Rebuilt {
+    Rebuilt {
         content,
-        entries: entries.collect(),
+        entries: all_entries(&gathered.states),
         disk,
-        bound,
-    })
+        bound: gathered.bound(),
+        regrouped_sink: None,
+    }
 }

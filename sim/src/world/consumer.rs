@@ -40,6 +40,8 @@ const PRESENT_TYPE: u64 = 2;
 pub(crate) struct Sink {
     rows: BTreeMap<Key, Value>,
     mark: Option<FeedMark>,
+    /// Whether the database of the afterlife has taken the feed over, so that the mark is valid.
+    is_carried_over: bool,
 }
 
 pub(super) struct FeedCopy {
@@ -64,6 +66,14 @@ pub(super) struct FeedCopy {
 impl FeedCopy {
     pub(super) fn is_current_at(&self, bound: Hlc) -> bool {
         self.is_refused || self.equal_at >= bound
+    }
+
+    /// The sink as it is now, for a database that takes the feed over at this moment.
+    pub(super) fn carried_over(&self) -> Sink {
+        Sink {
+            is_carried_over: !self.is_outdated,
+            ..self.sink.borrow().clone()
+        }
     }
 
     fn crash(&mut self, time_us: u64) {
@@ -249,7 +259,7 @@ impl FeedCopy {
 impl<C: Clients> World<C> {
     /// A sink that has a mark has got it from another database.
     pub(crate) fn add_consumer(&mut self, table: &str, sink: Rc<RefCell<Sink>>, random: Stream) {
-        let is_outdated = sink.borrow().mark.is_some();
+        let is_outdated = sink.borrow().mark.is_some() && !sink.borrow().is_carried_over;
         let name = FeedName {
             table: table.to_owned(),
             feed: "copy".to_owned(),

@@ -255,7 +255,10 @@ impl Plimsoll {
         given: Option<TransactionId>,
         call: &'a EncodedCall,
     ) -> Compiled<'a, Result<Settled, SubmitError>> {
-        Box::pin(async move {
+        // With the allocation first, the future is built in place. `Box::pin` would copy its
+        // kilobytes for every call, although nearly all of them are still uninitialised.
+        let room = Box::new_uninit();
+        let settling = async move {
             let &EncodedCall {
                 ref thunk,
                 ref arguments,
@@ -269,7 +272,7 @@ impl Plimsoll {
                 .then(|| wrap_unchecked(&registry, id, (thunk, arguments), is_plainly_open))
                 .flatten();
             let (is_unchecked, may_wrap) = (unchecked.is_some(), self.shared.may_wrap());
-            if may_wrap && let Some(transaction) = unchecked.map_or_else(admit, |one| Ok(Some(one)))? {
+            if may_wrap && let Some(transaction) = &mut unchecked.map_or_else(admit, |one| Ok(Some(one)))? {
                 if given.is_some_and(|id| self.may_predate_opening(id))
                     && let Some(settlement) = Box::pin(self.settled_before_opening(transaction.clone())).await?
                 {
@@ -291,9 +294,9 @@ impl Plimsoll {
                 }
             }
             if !registry.finds_keys(thunk) {
-                let transaction =
+                let mut transaction =
                     client::admit(&registry, id, thunk.clone(), registry.bare_arguments(thunk, arguments))?;
-                return self.race_for(transaction, None, None).await;
+                return self.race_for(&mut transaction, None, None).await;
             }
             // Each call copies its future several times, so the rarer ways are kept out of it.
             let is_free = given.is_none() && first.is_none();
@@ -302,14 +305,16 @@ impl Plimsoll {
                     .await?;
             let is_sole = false;
             Ok(Settled { settlement, is_sole })
-        })
+        };
+        let settling = Box::write(room, settling);
+        Box::into_pin(settling)
     }
 
     /// Returns a transaction's settlement. Asks one replica after the other as long as this is
     /// safe: a transaction in doubt is submitted again under the same id.
     #[inline(never)]
-    pub(crate) fn settle(&self, transaction: Transaction) -> Compiled<'_, Result<Settlement, SubmitError>> {
-        Box::pin(async move { Ok(self.race_for(transaction, None, None).await?.settlement) })
+    pub(crate) fn settle(&self, mut transaction: Transaction) -> Compiled<'_, Result<Settlement, SubmitError>> {
+        Box::pin(async move { Ok(self.race_for(&mut transaction, None, None).await?.settlement) })
     }
 
     /// See [`is_plainly_open`]. A handle that leaves all checks to a node need not know.
@@ -334,14 +339,14 @@ impl Plimsoll {
 
     async fn race_for(
         &self,
-        mut transaction: Transaction,
+        transaction: &mut Transaction,
         group: Option<GroupId>,
         partition: Option<u64>,
     ) -> Result<Settled, SubmitError> {
         check_runtime()?;
-        let is_confined = self.confine(&mut transaction)?;
-        self.check_transaction(&transaction).map_err(SubmitError::Refused)?;
-        let home = self.home_members(&transaction, group);
+        let is_confined = self.confine(transaction)?;
+        self.check_transaction(transaction).map_err(SubmitError::Refused)?;
+        let home = self.home_members(transaction, group);
         if self.shared.own.is_empty() {
             // A node elsewhere computes the footprint itself.
             transaction.footprint = Footprint::default();

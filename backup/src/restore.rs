@@ -6,6 +6,7 @@ use std::pin::Pin;
 use futures_util::{Stream, TryStreamExt};
 use plimsoll::codec::DecodeError;
 use plimsoll::executor::KeyChange;
+use plimsoll::id::GroupId;
 use plimsoll::key::{Key, Value};
 use plimsoll::protocol::Refusal;
 use plimsoll::runtime::{Plimsoll, SubmitError};
@@ -216,18 +217,23 @@ impl<'a> Rows<'a> {
     async fn write(&mut self) -> Result<(), BackupError> {
         self.transactions.end().await?;
         self.bytes = 0;
-        let (mut next, mut bytes) = (Vec::new(), 0);
+        // Every group that owns one row of a transaction logs all of them, so each has its own.
+        let mut batches = BTreeMap::<GroupId, (Vec<_>, usize)>::new();
         for (key, value) in std::mem::take(&mut self.collected) {
             self.count += 1;
             let size = bytes_of(&key, value.as_ref());
-            if !next.is_empty() && (next.len() >= KEYS || bytes + size > BYTES) {
-                self.submit(std::mem::take(&mut next)).await?;
-                bytes = 0;
+            let (next, bytes) = batches.entry(self.target.owner(&key)).or_default();
+            if !next.is_empty() && (next.len() >= KEYS || *bytes + size > BYTES) {
+                self.submit(std::mem::take(next)).await?;
+                *bytes = 0;
             }
-            bytes += size;
+            *bytes += size;
             next.push((key, value));
         }
-        self.submit(next).await
+        for (rest, _) in batches.into_values() {
+            self.submit(rest).await?;
+        }
+        Ok(())
     }
 
     async fn submit(&mut self, rows: Vec<(Key, Option<Value>)>) -> Result<(), BackupError> {

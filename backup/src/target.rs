@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use plimsoll::id::{GroupId, TransactionId};
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::runtime::{Plimsoll, SubmitError};
 use plimsoll::thunk::{Delete, Put, Restoring, Thunk};
 use plimsoll::transaction::Abort;
+use plimsoll_core::internal::groups::id_at_home;
 use plimsoll_core::internal::{Administer, Erase, FENCED, is_protected, lacks_administer};
 use tokio::time::sleep;
 
@@ -40,13 +42,15 @@ impl Target {
         };
         if may_fence {
             let fence = Value::new(format!("{FENCED}{} {plan}", database.next_id()));
-            target.fence = match submit_fenced(database, &Administer::Fence(fence.clone())).await {
+            target.fence = match submit_fenced(database, database.next_id(), &Administer::Fence(fence.clone())).await {
                 Err(BackupError::Write(error)) if lacks_thunk(&error) => None,
                 fenced => fenced.map(|()| Some(fence))?,
             };
         }
         if let Some(fence) = target.fence.clone() {
-            return submit_fenced(database, &Erase(fence)).await.map(|()| target);
+            return submit_fenced(database, database.next_id(), &Erase(fence))
+                .await
+                .map(|()| target);
         }
         write_unfenced(database.clone(), vec![(RESTORING.into(), Some(Value::new(plan)))]).await?;
         for some in database
@@ -63,10 +67,26 @@ impl Target {
         Ok(target)
     }
 
+    /// The group that owns `key`, or the first one unless the database is a cluster with groups.
+    pub(crate) fn owner(&self, key: &Key) -> GroupId {
+        let layout = self.database.layout();
+        layout.map_or(GroupId::FIRST, |layout| layout.map().owner(key))
+    }
+
+    /// A new id whose outcome the group of the first row keeps.
+    fn id_beside(&self, rows: &[(Key, Option<Value>)]) -> TransactionId {
+        let id = self.database.next_id();
+        match self.database.layout().zip(rows.first()) {
+            Some((layout, (key, _))) => id_at_home(layout, id, layout.map().owner(key)),
+            None => id,
+        }
+    }
+
     /// Writes rows, and submits the transactions until they are known to have taken effect.
     pub(crate) async fn write(self, rows: Vec<(Key, Option<Value>)>) -> Result<(), BackupError> {
+        let id = self.id_beside(&rows);
         match self.fence {
-            Some(fence) => submit_fenced(&self.database, &Administer::Restore(fence, rows)).await,
+            Some(fence) => submit_fenced(&self.database, id, &Administer::Restore(fence, rows)).await,
             None => write_unfenced(self.database, rows).await,
         }
     }
@@ -97,14 +117,16 @@ pub(crate) async fn refuse_earlier_ids(database: &Plimsoll) -> Result<(), Backup
     }
 }
 
-async fn submit_fenced(database: &Plimsoll, thunk: &impl Thunk) -> Result<(), BackupError> {
-    submit_surely(database, thunk).await.map_err(|error| match error {
-        BackupError::Write(SubmitError::Aborted {
-            abort: Abort::Refused(why),
-            ..
-        }) => BackupError::NotEmpty(why),
-        error => error,
-    })
+async fn submit_fenced(database: &Plimsoll, id: TransactionId, thunk: &impl Thunk) -> Result<(), BackupError> {
+    submit_surely_as(database, id, thunk)
+        .await
+        .map_err(|error| match error {
+            BackupError::Write(SubmitError::Aborted {
+                abort: Abort::Refused(why),
+                ..
+            }) => BackupError::NotEmpty(why),
+            error => error,
+        })
 }
 
 async fn write_unfenced(database: Plimsoll, rows: Vec<(Key, Option<Value>)>) -> Result<(), BackupError> {
@@ -137,7 +159,10 @@ fn lacks_thunk(error: &SubmitError) -> bool {
 }
 
 async fn submit_surely(database: &Plimsoll, thunk: &impl Thunk) -> Result<(), BackupError> {
-    let id = database.next_id();
+    submit_surely_as(database, database.next_id(), thunk).await
+}
+
+async fn submit_surely_as(database: &Plimsoll, id: TransactionId, thunk: &impl Thunk) -> Result<(), BackupError> {
     for attempt in 1.. {
         match database.submit_raw(id, thunk).await {
             Ok(_) => return Ok(()),

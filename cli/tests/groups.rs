@@ -2,12 +2,15 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Output;
 
+use plimsoll::prelude::{KeyRange, ReadMode, Scan};
+use plimsoll::protocol::Query;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -79,6 +82,41 @@ async fn groups_are_listed_as_they_were_placed_and_only_administrators_resume_th
 
     let undivided = Cluster::of_groups(1, 1).await;
     assert!(refused(&undivided.ask(&[1], &["group", "list"]).await, 3).contains("has no groups"));
+}
+
+/// How many rows a cluster has, and how many transactions have written them in several groups.
+async fn rows_and_writers_across(cluster: &Cluster) -> (usize, usize) {
+    let database = cluster.handle(&[1]).await;
+    let all = Query::scan(Scan::forward(KeyRange::prefix("row/".into()), usize::MAX));
+    let rows = database
+        .read(ReadMode::Strict, all)
+        .await
+        .unwrap()
+        .answer
+        .ranges
+        .concat();
+    let mut owners = BTreeMap::<_, BTreeSet<_>>::new();
+    for (key, row) in &rows {
+        let owner = database.layout().unwrap().map().owner(key);
+        owners.entry(row.timestamp).or_default().insert(owner);
+    }
+    (rows.len(), owners.values().filter(|groups| groups.len() > 1).count())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn imports_and_restores_write_the_rows_of_each_group_apart() {
+    let (first, second) = tokio::join!(Cluster::of_groups(2, 1), Cluster::of_groups(2, 1));
+    let [file, archive] = ["rows", "archive"].map(|name| first.folder().join(name).to_str().unwrap().to_owned());
+    let line = |number| format!("{}\n", json!({ "key": format!("row/{number}"), "value": "1" }));
+    fs::write(&file, String::from_iter((0..5_000).map(line))).unwrap();
+    first.asked(&[1], &["import", &file]).await;
+    // Of the 50 batches, those that were read before the first answer are mixed.
+    let (rows, across) = rows_and_writers_across(&first).await;
+    assert!(rows == 5_000 && across <= 20, "{rows} rows, {across} across");
+
+    first.asked(&[1], &["backup", &archive]).await;
+    succeeded(&second.ask_as("admin", &[1], &["restore", &archive]).await);
+    assert_eq!(rows_and_writers_across(&second).await, (5_000, 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,11 +1,14 @@
 //! `import`: writes the keys and values in lines of JSON.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 use std::thread;
 
 use clap::Args;
 use plimsoll::Plimsoll;
+use plimsoll::groups::{GroupId, GroupMap};
 use plimsoll::key::{Key, Value};
 
 use plimsoll::runtime::SubmitError;
@@ -58,11 +61,16 @@ impl Ask for ImportArguments {
 
     async fn ask(&self, database: &Plimsoll) -> Result<Answer, Failure> {
         let Input { name, source } = Input::open(&self.file)?;
-        let mut batches = batches(source);
+        let map = Arc::new(OnceLock::new());
+        let mut batches = batches(source, Arc::clone(&map));
         let (mut under_way, mut written, mut failed) = (JoinSet::new(), 0, 0);
         let (mut is_reading, mut problem, mut protected) = (true, None, Vec::new());
         // After a problem the transactions under way are still awaited, so that the count is right.
         while is_reading || !under_way.is_empty() {
+            // The handle knows the groups from its first answer on.
+            if let Some(layout) = database.layout() {
+                map.get_or_init(|| layout.map().clone());
+            }
             tokio::select! {
                 batch = batches.recv(), if is_reading && under_way.len() < TRANSACTIONS => match batch {
                     Some(Ok(mut entries)) => {
@@ -147,30 +155,33 @@ async fn load(database: &Plimsoll, batches: Vec<Batch>, written: &mut usize) -> 
 }
 
 /// The rows of the input, up to its first problem. They come from a thread of their own, because
-/// waiting for input must not keep the calls from their answers.
+/// waiting for input must not keep the calls from their answers. Once `map` is set, each batch has
+/// the rows of one group, since every group that owns one of them would log them all.
 #[allow(clippy::disallowed_methods, reason = "a command may have threads")]
-fn batches(source: impl Read + Send + 'static) -> Receiver<Result<Batch, String>> {
+fn batches(source: impl Read + Send + 'static, map: Arc<OnceLock<GroupMap>>) -> Receiver<Result<Batch, String>> {
     let (batches, coming) = channel(1);
     thread::spawn(move || {
-        let (mut batch, mut bytes, mut problem) = (Batch::new(), 0, None);
+        let mut open = BTreeMap::<GroupId, (Batch, usize)>::new();
+        let mut problem = None;
         for (number, line) in (1..).zip(Lines::new(source)) {
             match row(number, line) {
                 Ok(None) => {}
                 Ok(Some(Row { key, value })) => {
-                    bytes += key.as_bytes().len() + value.as_bytes().len();
+                    let owner = map.get().map_or(GroupId::FIRST, |map| map.owner(&key));
+                    let (batch, bytes) = open.entry(owner).or_default();
+                    *bytes += key.as_bytes().len() + value.as_bytes().len();
                     batch.push((key, value));
+                    if batch.len() >= ROWS_MAX || *bytes >= BYTES_MAX {
+                        batches.blocking_send(Ok(open.remove(&owner)?.0)).ok()?;
+                    }
                 }
                 Err(why) => {
                     problem = Some(why);
                     break;
                 }
             }
-            if batch.len() >= ROWS_MAX || bytes >= BYTES_MAX {
-                batches.blocking_send(Ok(std::mem::take(&mut batch))).ok()?;
-                bytes = 0;
-            }
         }
-        if !batch.is_empty() {
+        for (batch, _) in open.into_values() {
             batches.blocking_send(Ok(batch)).ok()?;
         }
         batches.blocking_send(Err(problem?)).ok()

@@ -30,6 +30,11 @@ pub fn destination(registry: &Registry, id: TransactionId, called: (&ThunkId, &V
     Some(Steering { group, id, partition })
 }
 
+/// An id near `id` whose home is `group`, so that a call within that group involves no other.
+pub fn id_at_home(layout: &Layout, id: TransactionId, group: GroupId) -> TransactionId {
+    layout.id_at_home(id, group)
+}
+
 /// The partition that a handle would have sent along with a transaction.
 pub fn first_partition(layout: &Layout, registry: &Registry, transaction: &Transaction) -> Option<u64> {
     let call = Some(Header::of(transaction).call).filter(|call| call.is_open() && call.is_of_program())?;

@@ -19,6 +19,8 @@ use crate::support::{PROGRAM, plimsoll, refused, succeeded};
 fn contents(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let below = |path: PathBuf| match path.is_dir() {
         true => contents(&path),
+        // It names the process that has held it last.
+        false if path.ends_with("lock") => BTreeMap::new(),
         false => BTreeMap::from([(path.clone(), fs::read(path).unwrap())]),
     };
     let entries = fs::read_dir(folder).unwrap();

@@ -422,5 +422,5 @@ async fn an_unfinished_import_and_an_unknown_key_of_the_system_are_refused_by_na
     versions.end_flush(flushed).unwrap();
     drop(versions);
     assert!(refusal().contains("later"), "{}", refusal());
-    assert_eq!(files(&new), BTreeMap::new());
+    assert_eq!(Vec::from_iter(files(&new).into_keys()), [new.join("lock")]);
 }

@@ -152,6 +152,8 @@ impl<C: Clients> World<C> {
             RequestBody::Read { mode, query } if self.reads.is_enabled => (mode, query),
             body => return self.ask(now_us, node, ClientRequest { client, call, body }),
         };
+        // A quorum read asks no node for a strict read, so the nodes alone could not plant this bug.
+        let mode = self.outside.planted.map_or(mode, |planted| planted.read_mode(mode));
         let region = self.clients.region_of(client);
         let region = region.unwrap_or_else(|| self.outside.topology.region_of(node));
         let read = Read {

@@ -120,3 +120,14 @@ async fn such_arguments_pass_from_a_remote_handle_and_a_retry_is_the_same_call()
         assert_eq!(submit().await.unwrap().effective, first.effective);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_handle_encodes_such_arguments_for_calls_dry_runs_and_last_stages() {
+    let database = crate::shape::builder().thunk::<HasSettings>().open().await.unwrap();
+    let settings = Some(json!({ "dark": true }));
+    let call = has_settings(Profile { bio: None, settings });
+    assert!(database.submit(&call).await.unwrap().output);
+    assert_eq!(database.dry_run(&call).await.unwrap().outcome, Ok(true));
+    assert!(database.staged(async |_| Ok(call.clone())).await.is_ok());
+    database.shutdown().await;
+}

@@ -263,14 +263,14 @@ pub fn resolution(outcome: &Outcome) -> Result<Result<Resolution, Abort>, Decode
 ///
 /// # Errors
 ///
-/// The same as for [`encode_value`](codec::encode_value), with the bound [`RECORD_BYTES_MAX`].
-/// Replicas could not read such arguments. A panic of the type's serde code is an error too.
+/// Replicas could read the arguments neither by position nor like the row of a table, or they have
+/// more than [`RECORD_BYTES_MAX`] bytes. A panic of the type's serde code is an error too.
 pub fn arguments<T: Thunk>(thunk: &T) -> Result<Value, EncodeError> {
     encode_arguments(thunk, &ThunkId::of::<T>())
 }
 
-fn encode_arguments(arguments: &dyn codec::AnyValue, thunk: &ThunkId) -> Result<Value, EncodeError> {
-    catch(|| codec::encode_value_within(arguments, RECORD_BYTES_MAX)).unwrap_or_else(|message| {
+fn encode_arguments(arguments: &dyn codec::AnyRow, thunk: &ThunkId) -> Result<Value, EncodeError> {
+    catch(|| codec::call::encode(arguments, RECORD_BYTES_MAX)).unwrap_or_else(|message| {
         let reason = format!("the serde code of thunk {thunk} panicked: {message}");
         Err(EncodeError::Unsupported { reason })
     })

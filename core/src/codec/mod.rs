@@ -30,7 +30,7 @@ pub use value::datum::Datum;
 #[doc(hidden)]
 pub use value::dialect::{Dialect, Spoken, marked_as_first_format};
 pub(crate) use value::dialect::{inexactly, is_exact, is_revised, of_first_format, unrevised};
-pub(crate) use value::erased::{AnyRow, AnyValue, Samples, sample};
+pub(crate) use value::erased::{AnyRow, Samples, sample};
 pub(crate) use value::fit::{Fit, reads_variant_as_text};
 pub(crate) use value::label::{has_other_label, labelled, split_names, unlabelled, with_names};
 pub(crate) use value::lent::{Lent, Reusable, Spares};

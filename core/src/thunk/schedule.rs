@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::action_queue::ActionId;
 use super::job::{Failure, Job, JobId, Run};
-use super::{Evaluation, RESERVED_PREFIX, Thunk};
+use super::{Evaluation, Thunk};
 use crate::codec::{self, EncodeError};
 use crate::key::{Key, Value};
 use crate::limits::JOB_ARGUMENTS_BYTES_MAX;
@@ -156,7 +156,7 @@ impl Evaluation<'_> {
         if job.postponed > 0 {
             self.write_own(&run.id.failure_key(), None)?;
         }
-        if job.period.is_none() && !job.name.starts_with(RESERVED_PREFIX) {
+        if job.period.is_none() {
             self.take_kept_action(run.id)?;
         }
         self.descend_from(run.id, job.period.map(|_| job.due));

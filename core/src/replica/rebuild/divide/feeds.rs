@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use super::system::scan;
+use super::merge::scan;
 use super::targets::Targets;
 use crate::feed::keys::{Kind, hash_in, marker, table_of_key};
 use crate::feed::{FeedName, FeedState, Progress, Tracker, decoded, encoded};

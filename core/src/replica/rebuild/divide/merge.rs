@@ -6,13 +6,36 @@ use std::ops::ControlFlow;
 
 use crate::codec::encoded_len;
 use crate::id::TransactionId;
-use crate::key::{Key, Value};
+use crate::key::{Direction, Key, KeyRange, Value};
 use crate::store::versions::Settled;
-use crate::store::{DiskVersions, History, StoreError};
+use crate::store::{DiskVersions, History, Portion, StoreError, Versions};
 use crate::time::{Hlc, Timestamp};
+use crate::transaction::Versioned;
 
 /// About how much memory a page takes. Each one begins with a seek in every sorted run.
 const PAGE_BYTES: usize = 1 << 20;
+
+const PAGE: Portion = Portion {
+    entries: 4_096,
+    bytes: PAGE_BYTES,
+};
+
+/// Shows the entries of a range at a snapshot, ascending.
+pub(super) fn scan(
+    versions: &DiskVersions,
+    mut range: KeyRange,
+    bound: Hlc,
+    visit: &mut dyn FnMut(Key, Versioned) -> Result<(), StoreError>,
+) -> Result<(), StoreError> {
+    while !range.is_empty() {
+        let page = versions.portion(&range, Timestamp::last_at(bound), PAGE, Direction::Forward);
+        let page = versions.checked(page)?;
+        let Some((last, _)) = page.last() else { break };
+        range = range.beyond(last, Direction::Forward);
+        page.into_iter().try_for_each(|(key, found)| visit(key, found))?;
+    }
+    Ok(())
+}
 
 /// One version of a key; a deletion has no value.
 pub(super) struct Row {

@@ -6,21 +6,17 @@
 use std::collections::BTreeMap;
 
 use super::feeds::OldFeeds;
+use super::merge::scan;
 use super::targets::Targets;
 use crate::executor::{HAS_FEEDS, is_of_map};
 use crate::feed::keys::Kind;
 use crate::groups::Forget;
-use crate::key::{Direction, Key, KeyRange, SYSTEM_PREFIX, TRANSIENT_PREFIX};
+use crate::key::{Key, KeyRange, SYSTEM_PREFIX, TRANSIENT_PREFIX};
 use crate::record::marks::original_bytes;
-use crate::store::{DiskVersions, History, Portion, StoreError, Versions};
+use crate::store::{DiskVersions, StoreError};
 use crate::thunk::{Level, Order, Reservations, Restoring, expiry};
-use crate::time::{Hlc, Timestamp};
+use crate::time::Hlc;
 use crate::transaction::Versioned;
-
-const PAGE: Portion = Portion {
-    entries: 4_096,
-    bytes: 1 << 20,
-};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
@@ -48,23 +44,6 @@ fn fate_of(key: &Key) -> Option<Fate> {
         return Some(Fate::Dropped);
     }
     Kind::of(key).map(Fate::Feed)
-}
-
-/// Shows the entries of a range at a snapshot, ascending.
-pub(super) fn scan(
-    versions: &DiskVersions,
-    mut range: KeyRange,
-    bound: Hlc,
-    visit: &mut dyn FnMut(Key, Versioned) -> Result<(), StoreError>,
-) -> Result<(), StoreError> {
-    while !range.is_empty() {
-        let page = versions.portion(&range, Timestamp::last_at(bound), PAGE, Direction::Forward);
-        let page = versions.checked(page)?;
-        let Some((last, _)) = page.last() else { break };
-        range = range.beyond(last, Direction::Forward);
-        page.into_iter().try_for_each(|(key, found)| visit(key, found))?;
-    }
-    Ok(())
 }
 
 /// The keys of the system whose number does not grow with the rows.

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::future::Future;
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -359,7 +360,15 @@ impl Plimsoll {
         let mut spare = is_open.then(|| std::mem::take(ranges));
         let submit = |replica: &Calls| {
             self.scoped(replica).submit(partition, || {
-                let mut copy = transaction.clone();
+                let mut copy = Transaction {
+                    id,
+                    thunk: transaction.thunk.clone(),
+                    arguments: transaction.arguments.clone(),
+                    footprint: Footprint::default(),
+                };
+                if !transaction.footprint.is_empty() {
+                    copy.footprint = transaction.footprint.clone();
+                }
                 if is_open {
                     copy.footprint.ranges = spare.take().unwrap_or_else(|| vec![everything()]);
                 }
@@ -374,7 +383,8 @@ impl Plimsoll {
         let span = tracing::debug_span!(target: LOG_TARGET, "submit", %id);
         let mut running = Running::new(&self.shared, self.question(Kind::Transaction, bytes));
         running.prefer(home.as_deref().unwrap_or_default());
-        let failure = match running.run(submit, settled).instrument(span).await {
+        let ended = pin!(running.run(submit, settled)).instrument(span).await;
+        let failure = match ended {
             Ok(settlement) => {
                 self.shared.on_settled(settlement.record.hlc);
                 if is_confined {

@@ -104,9 +104,10 @@ impl<'a> Running<'a> {
                 true => race.wake_at().min(now.plus(LISTENS_AFTER)),
                 false => race.wake_at(),
             };
+            let mut answer = None;
             let answered = tokio::select! {
                 biased;
-                answered = first_answer(open) => Some(answered),
+                place = first_answer(open, &mut answer) => Some(place),
                 () = sleep_until(shared.instant(wake_at)) => None,
                 () = news(&mut words) => None,
                 () = has_snapshot(&mut probe) => {
@@ -115,7 +116,7 @@ impl<'a> Running<'a> {
                 }
             };
             now = shared.now();
-            let Some((place, answer)) = answered else {
+            let Some(place) = answered else {
                 words.get_or_insert_with(|| shared.words.subscribe());
                 continue;
             };
@@ -136,18 +137,19 @@ impl<'a> Running<'a> {
     }
 }
 
-/// Waits for the next answer, and returns it with its place. There is no answer if the replica has
-/// stopped, or the connection to it has broken.
-async fn first_answer(open: &mut Open) -> (usize, Option<Answer>) {
+/// Waits for the next answer, and returns its place. The answer goes into `slot`, because it is
+/// large and each future would copy it. There is none if the replica has stopped, or the connection
+/// to it has broken.
+fn first_answer(open: &mut Open, slot: &mut Option<Answer>) -> impl Future<Output = usize> {
     poll_fn(|context| {
         for number in 0..open.len() {
             if let Poll::Ready(answer) = Pin::new(&mut open[number].1).poll(context) {
-                return Poll::Ready((open.remove(number).0, answer.ok()));
+                *slot = answer.ok();
+                return Poll::Ready(open.remove(number).0);
             }
         }
         Poll::Pending
     })
-    .await
 }
 
 /// Ends when a probe is answered. One that is refused counts as unanswered.

@@ -21,7 +21,7 @@ const RUNS_MIN: usize = 4;
 
 /// Smaller runs count as this large, so their order of size does not matter. Three flushes of a
 /// single row then draw a run of nearly four times this size into their merge, so it must be small.
-const BYTES_MIN: u64 = 64 << 10;
+const BYTES_MIN: u64 = 128 << 10;
 
 /// How much other work there is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

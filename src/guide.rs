@@ -21,7 +21,7 @@ macro_rules! page {
     ($($name:ident $file:literal)*) => {$(
         #[doc = "[keys]: crate::guide::transactions#keys"]
         #[doc = "[ids]: crate::guide::transactions#ids-and-retries"]
-        #[doc = "[failed-build]: crate::guide::tables#when-a-build-fails"]
+        #[doc = "[failed-build]: crate::guide::tables#when-an-index-build-fails"]
         #[doc = "[tables]: crate::guide::tables"]
         #[doc = "[scheduling]: crate::guide::scheduling"]
         #[doc = "[actions]: crate::guide::actions"]

@@ -86,3 +86,30 @@ fn the_swarm_fails_with_a_failure_timeout_of_ten_minutes() {
     };
     assert!((1..21).any(stalls));
 }
+
+/// Such a node is heard, but never gets to say which thunks it has.
+#[test]
+fn a_node_whose_disk_hangs_as_the_cluster_starts_holds_nobody_back() {
+    for (from_s, groups) in [(2.03, "groups.count = 3"), (2.06, "groups.count = 3"), (2.06, "")] {
+        let crashes = [1, 2, 3].map(|node| format!("{{ place = {node}, at_s = 1, restart_after_s = 1 }}"));
+        let text = format!(
+            "[world]
+            regions = ['a', 'b', 'c']
+            nodes_per_region = 1
+            rtt_ms = {{ a = {{ b = 100, c = 100 }}, b = {{ c = 100 }} }}
+            load_s = 15
+            {groups}
+            [workload]
+            clients_per_region = 3
+            arrivals.closed.think_ms = 100
+            deadline_ms = 1000
+            [faults]
+            crash = [{}]
+            slow = [{{ place = 1, part = 'disk', factor = 1e5, from_s = {from_s}, until_s = 14 }}]",
+            crashes.join(", ")
+        );
+        let report = report(&Scenario::parse("hung.toml", &text, &[]).unwrap(), true);
+        assert_eq!(report.judgement(), Judgement::Pass, "{:?}", report.violations);
+        assert!(report.transactions.committed > 300, "{:?}", report.transactions);
+    }
+}

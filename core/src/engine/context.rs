@@ -182,6 +182,8 @@ impl Context {
             self.unfit.remove(&member);
         } else {
             self.unfit.insert(member, now);
+            // As a coordinator it would stall all commits until it is removed again.
+            self.root.prolong_backoff(member, now);
         }
     }
 

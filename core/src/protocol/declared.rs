@@ -48,6 +48,8 @@ pub(crate) struct Declarations {
     /// The build of each node that has declared one, and how many switches it has applied.
     builds: BTreeMap<NodeId, (Build, u32)>,
     peers: BTreeMap<NodeId, Told>,
+    /// When this process last came to hear a majority.
+    pub(crate) begun_at: Monotonic,
 }
 
 /// What a peer knows, according to its own messages.
@@ -86,6 +88,7 @@ impl Declarations {
             common_from: [0; 256],
             builds: BTreeMap::new(),
             peers: BTreeMap::new(),
+            begun_at: Monotonic(0),
         }
     }
 

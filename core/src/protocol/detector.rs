@@ -24,6 +24,7 @@ mod lag;
 mod liveness;
 mod pauses;
 mod rest;
+mod signs;
 mod silence;
 #[cfg(test)]
 mod tests;
@@ -36,7 +37,8 @@ use self::lag::Lag;
 use self::liveness::Heard;
 pub(crate) use self::liveness::Liveness;
 pub use self::rest::Rest;
-use self::rest::{OUTINGS_KEPT_FOR, REST_MAX, REST_MIN, REST_OF_LIMPING_MIN};
+use self::rest::{OUTINGS_KEPT_FOR, REST_MIN};
+use self::signs::Signs;
 use super::config::{Membership, Profile};
 use super::node_map::NodeMap;
 use crate::id::NodeId;
@@ -72,36 +74,6 @@ enum Scope {
     Borrowed,
 }
 
-/// What one group knows of a node.
-#[derive(Clone, Debug, Hash)]
-struct Signs {
-    /// When the node last gave a sign in this group, directly or over a third node. The second kind
-    /// counts here only: the members of another group may have no way to the node.
-    seen_at: Monotonic,
-    moved_at: Monotonic,
-    /// How far its stream is known to reach.
-    position: Hlc,
-    /// The same when the last pause of this node began.
-    slept_from: Hlc,
-    /// Whether its stream has grown in this epoch.
-    has_moved: bool,
-    /// Whether it has resigned. Then its stream will not grow again, and it holds back no other
-    /// node.
-    has_resigned: bool,
-    /// Whether it was no coordinator when this process began, and has given no sign since. It may
-    /// have been dead for long, and would stall every epoch in which it coordinates.
-    is_unheard: bool,
-    /// No earlier time counts as its rest.
-    rests_from: Monotonic,
-    /// When it was removed from the coordinators, within the last ten minutes.
-    outings: Vec<Monotonic>,
-    /// Whether its process had ended when it was last removed.
-    was_gone: bool,
-    /// Whether it was last removed because it delayed the others, and not because it was gone.
-    was_limping: bool,
-    lag: Lag,
-}
-
 /// The longest pause that has no consequence. It is half of the least patience.
 fn noticed_above(profile: &Profile) -> Duration {
     profile.suspect_after / 20
@@ -110,47 +82,6 @@ fn noticed_above(profile: &Profile) -> Duration {
 /// The members and coordinators, and this node.
 fn everybody(own: NodeId, membership: &Membership) -> impl Iterator<Item = NodeId> {
     membership.peers_of(own).into_iter().chain([own])
-}
-
-impl Signs {
-    fn new(now: Monotonic) -> Self {
-        Self {
-            seen_at: now,
-            moved_at: now,
-            position: Hlc::ZERO,
-            slept_from: Hlc::ZERO,
-            has_moved: false,
-            has_resigned: false,
-            is_unheard: false,
-            rests_from: now,
-            outings: Vec::new(),
-            was_gone: false,
-            was_limping: false,
-            lag: Lag::default(),
-        }
-    }
-
-    /// How often it was removed within the last ten minutes.
-    fn outings(&self, now: Monotonic) -> usize {
-        let is_recent = |outing: &&Monotonic| now.since(**outing) < OUTINGS_KEPT_FOR;
-        self.outings.iter().filter(is_recent).count()
-    }
-
-    /// How long it must be heard without a pause before it coordinates again. Each further removal
-    /// doubles this time.
-    fn rest(&self, now: Monotonic, profile: &Profile) -> Duration {
-        let first = match self.was_limping {
-            true => REST_OF_LIMPING_MIN,
-            false => REST_MIN,
-        };
-        match self.outings(now) {
-            0 => Duration::ZERO,
-            count => {
-                let times = 2_u32.saturating_pow(count as u32 - 1);
-                first.max(profile.suspect_after).saturating_mul(times).min(REST_MAX)
-            }
-        }
-    }
 }
 
 impl Detector {
@@ -434,6 +365,13 @@ impl Detector {
     pub(crate) fn on_resigned(&mut self, node: NodeId) {
         if let Some(signs) = self.signs.get_mut(&node) {
             signs.has_resigned = true;
+        }
+    }
+
+    /// Lets the backoff of `node` begin again, because it says that it could not do its part.
+    pub(crate) fn prolong_backoff(&mut self, node: NodeId, now: Monotonic) {
+        if let Some(signs) = self.signs.get_mut(&node) {
+            signs.rests_from = now;
         }
     }
 

@@ -148,8 +148,13 @@ impl Node {
         self.process.declarations.awaits(
             self.all_members()
                 .into_iter()
-                .filter(|member| self.hears_at(*member, now)),
+                .filter(|member| self.hears_at(*member, now) && !self.state.is_mute(&self.process, *member, now)),
         )
+    }
+
+    /// Keeps a member that was removed from the coordinators out for another backoff.
+    pub(crate) fn prolong_backoff(&mut self, member: NodeId, now: Monotonic) {
+        self.state.epochs.succession.detector().prolong_backoff(member, now);
     }
 
     /// Lets the engine request a skip, which may stand for a voiding, or ends that request. Its

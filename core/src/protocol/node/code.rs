@@ -170,11 +170,23 @@ impl GroupState {
     }
 
     /// The members that count: those that were heard recently, and the coordinators that have not
-    /// resigned.
+    /// resigned. One that has [declared nothing](Self::is_mute) does not.
     fn present(&self, process: &Process, members: &[NodeId], now: Monotonic) -> impl Iterator<Item = NodeId> + Clone {
         let (succession, profile) = (&self.epochs.succession, &self.config.profile);
         let members = members.iter().copied();
-        members.filter(move |member| succession.is_present(&process.liveness, *member, now, profile))
+        members.filter(move |member| {
+            succession.is_present(&process.liveness, *member, now, profile) && !self.is_mute(process, *member, now)
+        })
+    }
+
+    /// Whether it is no use to wait for the declaration of a member. A node whose disk has hung since
+    /// its start is heard, but has no ceiling under which to stamp one. If it coordinates it holds
+    /// back the watermark as well, and so is about to be removed.
+    pub(super) fn is_mute(&self, process: &Process, member: NodeId, now: Monotonic) -> bool {
+        let code = &process.declarations;
+        code.awaits(std::iter::once(member))
+            && now.since(code.begun_at) > 2 * self.config.profile.suspect_after
+            && !self.membership().is_coordinator(member)
     }
 
     pub(crate) fn stands_before(&self, process: &Process) -> Option<Stop> {

@@ -199,6 +199,7 @@ impl GroupState {
         {
             // A peer that was silent until now may have waited for the time as well.
             self.epochs.succession.begin(&mut process.liveness, raw.monotonic);
+            process.declarations.begun_at = raw.monotonic;
             let unmet = |node| !process.time.has_answered(node);
             process
                 .liveness

@@ -214,9 +214,16 @@ impl Matrix {
     /// Whether the [stable](Matrix::stable) position in a stream lies above `bound`. This costs
     /// less than to compute it.
     pub(crate) fn is_stable_above(&self, bound: Hlc, epoch: Epoch, members: &[NodeId], coordinator: NodeId) -> bool {
-        let rows = members.iter().filter_map(|member| self.row(*member));
-        let passed = rows.filter(|row| row.epoch == epoch && row.position(coordinator) > bound);
-        passed.count() >= quorum::majority(members.len())
+        let (mut needed, mut left) = (quorum::majority(members.len()), members.len());
+        for member in members {
+            let has_passed = |row: &Row| row.epoch == epoch && row.position(coordinator) > bound;
+            needed -= usize::from(self.row(*member).is_some_and(has_passed));
+            left -= 1;
+            if needed == 0 || needed > left {
+                break;
+            }
+        }
+        needed == 0
     }
 }
 

@@ -48,9 +48,10 @@ impl Claim {
             Region::Partition(hash) => (b'p', &hash.to_be_bytes()[..]),
             Region::Prefix(prefix) => (b't', prefix.as_bytes()),
         };
-        Key::new([&CLAIM[..], &[self.group.number() as u8, self.mode as u8, kind], rest].concat())
+        Key::joined([&CLAIM, &[self.group.number() as u8, self.mode as u8, kind], rest])
     }
 
+    #[inline]
     fn of(key: &Key) -> Option<Self> {
         let ([group, mode, kind], rest) = key.as_bytes().strip_prefix(&CLAIM)?.split_first_chunk()?;
         Some(Self {
@@ -83,6 +84,7 @@ impl Claim {
     }
 
     /// Whether it has a key of its group that lies in `partition`.
+    #[inline]
     pub(crate) fn has(&self, key: &Key, partition: Option<u64>) -> bool {
         match &self.region {
             Region::Partition(hash) => partition == Some(*hash),

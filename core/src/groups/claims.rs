@@ -91,6 +91,17 @@ impl Claims {
             && keys.all(|key| key.is_system() || map.partition_of(key) == Some(hash))
     }
 
+    /// The only claim, if that is to read and write one partition, and no key is known.
+    pub(super) fn sole_partition(&self) -> Option<Claim> {
+        let ((group, region), mode) = self.regions.first_key_value()?;
+        let is_sole = self.regions.len() == 1 && self.seen.is_empty() && !self.is_everything;
+        (is_sole && matches!(region, Region::Partition(_)) && *mode == Mode::Both).then(|| Claim {
+            group: *group,
+            region: region.clone(),
+            mode: *mode,
+        })
+    }
+
     pub(crate) fn add_group(&mut self, group: GroupId) {
         self.claim(group, Region::Prefix(Key::default()), Mode::Both);
     }

@@ -129,6 +129,9 @@ impl Declarations {
     /// Whether this node has declared `thunk`, or is about to.
     pub(crate) fn has(&self, thunk: &ThunkId) -> bool {
         let declared = self.known.get(&self.own).map(|declaration| &declaration.thunks);
+        if declared.is_some() && self.unstamped.is_none() && self.is_common(thunk.borrowed()) {
+            return true;
+        }
         let own = self.unstamped.as_ref().or(declared);
         own.is_some_and(|thunks| thunks.binary_search(thunk).is_ok())
     }

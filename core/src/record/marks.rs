@@ -157,9 +157,10 @@ impl Mark {
             Self::Reservations(group) => (b'r', group),
             Self::UsesId => (b'u', GroupId::FIRST),
         };
-        Key::new([&PREFIX[..], &[tag, group.number() as u8]].concat())
+        Key::joined([&PREFIX, &[tag, group.number() as u8]])
     }
 
+    #[inline]
     pub(crate) fn of(key: &Key) -> Option<Self> {
         let [tag, group] = *key.as_bytes().strip_prefix(&PREFIX)? else {
             return None;
@@ -188,6 +189,7 @@ impl Mark {
 }
 
 /// The group that a mark or a copy names.
+#[inline]
 pub(crate) fn group_of(key: &Key) -> Option<GroupId> {
     let group = key.as_bytes().strip_prefix(&PREFIX)?.get(1)?;
     Some(GroupId::new((*group).into()))
@@ -195,7 +197,7 @@ pub(crate) fn group_of(key: &Key) -> Option<GroupId> {
 
 /// The key of a group's copy of `key`.
 pub(crate) fn copy_of(group: GroupId, key: &Key) -> Key {
-    Key::new([&PREFIX[..], &[COPY, group.number() as u8], key.as_bytes()].concat())
+    Key::joined([&PREFIX, &[COPY, group.number() as u8], key.as_bytes()])
 }
 
 /// All copies of a group.

@@ -170,7 +170,7 @@ pub fn main_with(registry: Registry) -> ExitCode {
         Command::Status(status) => tell(ask::run(status, &registry)),
         Command::Member(member) => tell(ask::run(member, &registry)),
         Command::Rebalance(rebalance) => tell(ask::run(rebalance, &registry)),
-        Command::Group(group) => tell(ask::run(group, &registry)),
+        Command::Group(group) => tell(group.run(&registry)),
         Command::Skip(skip) => tell(ask::run(skip, &registry)),
         Command::Export(export) => command::export::run(export, &registry),
         Command::Import(import) => tell(ask::run(import, &registry)),

@@ -55,6 +55,18 @@ async fn throttle_move(cluster: &Cluster, lasts: Duration) {
     }
 }
 
+/// Only an administrator adds rules, and only for keys without rows.
+async fn place_late(cluster: &Cluster) {
+    let file = cluster.folder().join("rules.toml");
+    let command = ["group", "place", "--place", file.to_str().unwrap()];
+    let rule = |prefix: &str| std::fs::write(&file, format!("[[place]]\nprefix = '{prefix}'\ngroup = 2\n")).unwrap();
+    rule("k/");
+    assert!(refused(&cluster.ask(&[1], &command).await, 1).contains("has rows"));
+    rule("later/");
+    assert!(!cluster.ask_as("client", &[1], &command).await.status.success());
+    assert_eq!(cluster.asked(&[1], &command).await, "the rules hold\n");
+}
+
 /// `ballast` is the number of rows of 100 kB that have to be copied too.
 async fn grow(ballast: u32, throttled: Option<Duration>) {
     let mut cluster = Cluster::new(7);
@@ -109,6 +121,7 @@ async fn grow(ballast: u32, throttled: Option<Duration>) {
     }
     assert!(cluster.asked(&[1], &["member", "list"]).await.contains("n5 zone 2"));
     assert!(refused(&cluster.ask(&[1], &["group", "move", "2", "--to", "1,4"]).await, 1).contains("same zone"));
+    place_late(&cluster).await;
     if let Some(lasts) = throttled {
         throttle_move(&cluster, lasts).await;
     }

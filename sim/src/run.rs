@@ -239,6 +239,9 @@ pub(crate) fn world(
     if features.has_sickness(seed) && has_room_for_sickness(scenario) {
         world.let_sicken(seed.stream("sickness"));
     }
+    if features.has_late_rules(seed) {
+        world.add_rules_late(seed.stream("late-rules"));
+    }
     if features.has_feed(seed) {
         world.add_consumer(
             crate::world::consumer::OWN_TABLE,

@@ -20,6 +20,7 @@ mod healing;
 mod kit;
 mod kit_seats;
 mod kit_staged;
+mod late_rules;
 mod majority;
 mod moves;
 mod open;

@@ -48,6 +48,7 @@ impl Draw {
             fed_table: ["orders", "ledger"].get(random.below(3) as usize).copied(),
             diverges,
             has_sickness,
+            has_late_rules: Seed(seed).stream("has-late-rules").chance(0.5),
             stops_in_call: Seed(seed).stream("stops").chance(0.3),
             loses_evaluator: may_lose && Seed(seed).stream("loss").chance(0.4),
             // Long enough for what was due at the moment of the backup, and for a deploy.
@@ -124,7 +125,12 @@ impl Draw {
         };
         let mut kit = extended(with_boards(build::<false>()));
         if self.deploys {
-            kit = kit.deploying(extended(with_boards(build::<true>())));
+            let next = extended(with_boards(build::<true>()));
+            kit = kit.deploying(if self.features.has_late_rules && self.has_groups {
+                crate::late_rules::with_reviews(next)
+            } else {
+                next
+            });
         }
         let drawn = self.scenario();
         with_features(kit, self.features)
@@ -235,6 +241,7 @@ fn all_features_hold_together_in_many_seeds() {
         "disk-rot",
         "membership-change",
         "move",
+        "late-rule",
         "divergence",
         "rebuild",
         "afterlife-rebuilt",

@@ -11,6 +11,7 @@ mod cluster;
 mod database;
 mod discovery;
 mod evaluation;
+mod late;
 mod map;
 mod moves;
 mod open;

@@ -1,21 +1,24 @@
 //! `group`: the groups of a cluster.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use plimsoll::Plimsoll;
-use plimsoll::groups::{GroupId, GroupSet, Layout};
+use plimsoll::groups::{GroupId, GroupSet, Layout, Rule};
 use plimsoll::id::NodeId;
 use plimsoll::protocol::Change;
-use plimsoll::runtime::GroupLoad;
+use plimsoll::runtime::{ChangeMembersError, GroupLoad};
+use plimsoll::thunk::Registry;
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 
+use super::init::rules;
 use super::members::{Asked, columns, listed, numbers};
-use super::{Answer, Failure};
-use crate::ask::Ask;
+use super::{Answer, Failure, say};
 use crate::ask::access::{Access, node_number};
+use crate::ask::with_database;
 
 const EXIT_STATUS: &str = "\
 Exit status:
@@ -33,7 +36,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 type Loads = BTreeMap<NodeId, Vec<GroupLoad>>;
 
-/// List, move and repair the groups of a cluster.
+/// List, move, place and repair the groups of a cluster.
 #[derive(Args)]
 #[command(after_help = EXIT_STATUS)]
 pub(crate) struct GroupArguments {
@@ -63,6 +66,18 @@ enum Action {
         #[command(flatten)]
         asked: Asked,
     },
+    /// Add rules of placement for tables or keys that have no rows yet. Needs an administrator.
+    ///
+    /// The file is that of `plimsoll init --place`, and may repeat rules that hold already. Either all
+    /// rules are added or none. A deploy places its new partitioned tables and their indexes by itself.
+    #[command(after_help = EXIT_STATUS)]
+    Place {
+        /// A TOML file with the rules.
+        #[arg(long, value_name = "FILE")]
+        place: PathBuf,
+        #[command(flatten)]
+        access: Access,
+    },
     /// Replace a quarantined replica by a copy from the majority. Needs an administrator.
     ///
     /// First give the node the same code as the others, or it will diverge again.
@@ -85,15 +100,26 @@ enum Action {
     },
 }
 
-impl Ask for GroupArguments {
+impl GroupArguments {
     fn access(&self) -> &Access {
         match &self.action {
-            Action::List { access } | Action::Resume { access, .. } => access,
+            Action::List { access } | Action::Resume { access, .. } | Action::Place { access, .. } => access,
             Action::Move { asked, .. } | Action::Rebuild { asked, .. } => &asked.access,
         }
     }
 
-    async fn ask(&self, database: &Plimsoll) -> Result<Answer, Failure> {
+    pub(crate) fn run(&self, thunks: &Registry) -> Result<Answer, Failure> {
+        let (rules, mistakes) = match &self.action {
+            Action::Place { place, .. } => rules::read(place, thunks).map_err(Failure::Usage)?,
+            _ => Default::default(),
+        };
+        for mistake in mistakes {
+            say(format_args!("warning: {mistake}"));
+        }
+        with_database(self.access(), thunks, async |database| self.ask(database, rules).await)
+    }
+
+    async fn ask(&self, database: &Plimsoll, rules: Vec<Rule>) -> Result<Answer, Failure> {
         let connected = database.group_loads().await;
         let Some(layout) = database.layout() else {
             connected.map_err(Failure::Failed)?;
@@ -115,10 +141,26 @@ impl Ask for GroupArguments {
                     .change(database, None, Change::Rebuild(GroupId::new(*group)))
                     .await
             }
+            Action::Place { .. } => place(database, rules).await,
             Action::List { .. } => list(database, layout).await.map_err(Failure::Failed),
             Action::Resume { group, other, .. } => resume(database, layout, *group, *other).await,
         }
     }
+}
+
+async fn place(database: &Plimsoll, rules: Vec<Rule>) -> Result<Answer, Failure> {
+    let (outcome, why) = match database.place(rules).await {
+        Ok(()) => return Ok(Answer::new("the rules hold\n", json!({ "outcome": "changed" }))),
+        Err(ChangeMembersError::Refused(refusal)) => ("refused", refusal.to_string()),
+        Err(ChangeMembersError::Unknown(_)) => (
+            "unknown",
+            "it is not known whether the rules were added; check that every group is available, and run the command \
+             again"
+                .to_owned(),
+        ),
+        Err(error) => ("refused", error.to_string()),
+    };
+    Ok(Answer::new("", json!({ "outcome": outcome, "reason": why })).failed(why))
 }
 
 async fn resume(database: &Plimsoll, layout: &Layout, one: u32, other: u32) -> Result<Answer, Failure> {

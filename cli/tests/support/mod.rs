@@ -239,7 +239,7 @@ impl Cluster {
     pub(crate) async fn ask(&self, nodes: &[u32], arguments: &[&str]) -> Output {
         let who = if matches!(
             arguments,
-            ["member" | "skip" | "rebalance", ..] | ["group", "move" | "rebuild", ..]
+            ["member" | "skip" | "rebalance", ..] | ["group", "move" | "place" | "rebuild", ..]
         ) {
             "admin"
         } else {

@@ -281,6 +281,8 @@ pub(super) fn release_effects<C, T>(
 ) -> T {
     let mut effects = Vec::new();
     let result = step(&mut effects);
+    // Handles need the map only for speed.
+    effects.retain(|effect| !matches!(effect, engine::Effect::Remapped(_)));
     released.extend(effects.into_iter().map(|effect| match effect {
         engine::Effect::Send { to, frame } => Effect::Send {
             to,
@@ -293,7 +295,7 @@ pub(super) fn release_effects<C, T>(
         engine::Effect::Flush(flush) => Effect::Flush(flush),
         engine::Effect::Answer(caller, answer) => Effect::Answer(caller, answer),
         engine::Effect::Halt(why) => Effect::Halt(why),
-        engine::Effect::Relay(..) => unreachable!("{INTERNAL}"),
+        engine::Effect::Relay(..) | engine::Effect::Remapped(_) => unreachable!("{INTERNAL}"),
     }));
     result
 }

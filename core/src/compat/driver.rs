@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::convert::release_effects;
 use super::messages::{Effect, Input};
-use crate::engine::{Caller, Engine, Gate, Observer, Policy, Shape, Worker};
+use crate::engine::{self, Caller, Engine, Gate, Observer, Policy, Shape, Worker};
 use crate::id::GroupId;
 use crate::protocol::config::NodeConfig;
 use crate::protocol::host::{Host, Restart};
@@ -116,6 +116,12 @@ impl<C: Caller> Driver<C> {
         release_effects(effects, |effects| {
             self.0.step(observer, now, input.into_engine(), effects)
         });
+    }
+
+    /// [`Driver::step`] for a call that the released interface lacks.
+    pub(crate) fn call(&mut self, now: Now, caller: C, call: engine::Call, effects: &mut Vec<Effect<C>>) {
+        let input = engine::Input::Call(caller, call);
+        release_effects(effects, |effects| self.0.step(&mut (), now, input, effects));
     }
 
     /// Hands the accumulated entries to the log, so that one sync makes them durable.

@@ -10,7 +10,7 @@ use super::status::health::Health;
 use super::status::replica::{GroupLoad, ReplicaStatus};
 use crate::encoding::{Decode, Encode};
 use crate::executor::{self, Changes, ChangesQuery, DryRun, SnapshotError, Status};
-use crate::groups::{GroupMap, GroupSet};
+use crate::groups::{GroupMap, GroupSet, Rule};
 use crate::id::{GroupId, NodeId, TransactionId};
 use crate::protocol::{Change, Query, ReadMode, Reply, Trace};
 use crate::query::PageEnd;
@@ -114,6 +114,8 @@ pub enum Call {
     /// Take transactions over two groups again, although their results have differed. Answered by
     /// [`Answer::Groups`], with the state before.
     Resume([GroupId; 2]),
+    /// Add these rules to the map of the groups. Answered by [`Answer::Reply`].
+    Place(Vec<Rule>),
 }
 
 impl Call {
@@ -127,6 +129,7 @@ impl Call {
             Self::Changes(_) | Self::Change(_) | Self::Status(_) | Self::End(_) | Self::Groups | Self::Resume(_) => {
                 false
             }
+            Self::Place(_) => false,
             Self::Silent(_) | Self::Trace(_) | Self::Inspect | Self::Resign | Self::Code | Self::Health => false,
         }
     }

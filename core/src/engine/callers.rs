@@ -45,6 +45,8 @@ pub(crate) enum Waiting<C> {
     Raise(Level),
     /// The switch to this node's build.
     Switch,
+    /// The late rules for its tables.
+    Rules,
     /// The decree that voids records of another build.
     Void,
     /// An operator's skip of such a record.
@@ -87,7 +89,12 @@ impl<C: Caller> Callers<C> {
         let is_own = |waiting: &&Waiting<C>| {
             matches!(
                 waiting,
-                Waiting::Raise(_) | Waiting::Switch | Waiting::Void | Waiting::Job(_) | Waiting::CatchUp
+                Waiting::Raise(_)
+                    | Waiting::Switch
+                    | Waiting::Rules
+                    | Waiting::Void
+                    | Waiting::Job(_)
+                    | Waiting::CatchUp
             )
         };
         self.waiting.values().filter(|waiting| !is_own(waiting)).count()

@@ -222,9 +222,9 @@ impl Context {
     }
 
     /// Whether this process has a replica of the group, and that runs the transaction's thunk.
-    pub(crate) fn runs_in(&self, group: GroupId, transaction: &Transaction) -> bool {
-        !self.host.is_divided
-            || self.host.holds(group) && Route::runners(transaction, self.host.layout().map()).contains(group)
+    pub(crate) fn runs_in(&self, group: GroupId, at: Timestamp, transaction: &Transaction) -> bool {
+        let map = self.host.layout().at(at.hlc).map();
+        !self.host.is_divided || self.host.holds(group) && Route::runners(transaction, map).contains(group)
     }
 
     pub(crate) fn journal(&self) -> &Journal {

@@ -13,7 +13,7 @@ use super::state::damage::Condition;
 use super::state::dry_run::DryRunRequest;
 use super::state::trial::Trial;
 use crate::executor::Search;
-use crate::groups::Given;
+use crate::groups::{Given, Layout};
 use crate::handoff::{Batch, SnapshotRequest};
 use crate::id::{Epoch, GroupId, NodeId, RequestId, TransactionId};
 use crate::key::Value;
@@ -107,6 +107,8 @@ pub enum Effect<C> {
     Relay(NodeId, C, Box<Call>),
     /// Answer this caller.
     Answer(C, Answer),
+    /// Tell handles of this layout, whose map has got late rules. Its members are the first ones.
+    Remapped(Arc<Layout>),
     /// Stop the replica, for this reason.
     Halt(String),
 }

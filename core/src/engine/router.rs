@@ -4,6 +4,7 @@
 //! lets every part do what is due, and publishes the result.
 
 mod frames;
+mod rules;
 mod submissions;
 
 use std::sync::{Arc, Mutex};
@@ -29,7 +30,7 @@ use super::reader::inquiry::Inquiry;
 use super::reads::publication::Publication;
 use super::reads::{Reads, dry_run_request};
 use super::repair::Repair;
-use super::rollout::builds::Rollout;
+use super::rollout::builds::{Rollout, SwitchStep};
 use super::rollout::code::CodeWatch;
 use super::rollout::fitness::Own;
 use super::rollout::following::own_exposure;
@@ -399,6 +400,7 @@ impl<C: Caller> Engine<C> {
                 cx.inputs.push(HostInput::Resume([one.min(other), one.max(other)]));
                 step.answer(caller, Answer::Groups(self.inspection().loads()));
             }
+            Call::Place(rules) => self.on_place(step, caller, rules),
             Call::Groups => step.answer(caller, Answer::Groups(self.inspection().loads())),
             Call::Trace(id) => step.answer(caller, Answer::Traced(self.meters.traces.find(id))),
             Call::Inspect => step.answer(caller, Answer::Inspected(Box::new(self.inspection().status(now)))),
@@ -483,8 +485,10 @@ impl<C: Caller> Engine<C> {
             watchdog: &self.evaluation.watchdog,
         };
         if let Some(proposals) = self.deploys.tend(&mut self.cx, own, now, step.effects) {
-            if let Some(switch) = proposals.switch {
-                self.submit(Waiting::Switch, switch);
+            match proposals.switch {
+                Some(SwitchStep::Place(sets)) => self.place(step, Waiting::Rules, sets),
+                Some(SwitchStep::Submit(switch)) => self.submit(Waiting::Switch, switch),
+                None => {}
             }
             if let Some(change) = proposals.voiding {
                 let request = self.callers.wait(&mut self.cx, Waiting::Void);
@@ -514,6 +518,9 @@ impl<C: Caller> Engine<C> {
         self.deploys.voids.on_host_input(&mut self.cx, step.effects);
         if !ends {
             return;
+        }
+        if let Some(layout) = self.cx.host.take_remapped() {
+            self.on_remapped(step, layout);
         }
         for (id, trace) in self.cx.root.take_traces().chain(self.cx.host.take_traces()) {
             self.meters.traces.note(id, trace, step.now.monotonic);
@@ -621,6 +628,7 @@ impl<C: Caller> Engine<C> {
             }
             Some(Waiting::Job(attempt)) => self.jobs.on_reply(attempt, reply, now),
             Some(Waiting::Switch) => self.deploys.builds.on_switched(&reply, now),
+            Some(Waiting::Rules) => self.deploys.builds.on_placed(&reply),
             Some(Waiting::Void) => self.deploys.voids.on_reply(&mut self.cx, &reply, now),
             Some(Waiting::Skip(caller)) => {
                 self.deploys.voids.on_reply(&mut self.cx, &reply, now);

@@ -139,7 +139,8 @@ impl Schedule {
 
     /// Makes this the schedule of one group among several.
     pub(super) fn seat(&mut self, group: GroupId, layout: &Arc<Layout>) {
-        if self.writers.seat.is_none() {
+        if !matches!(&self.writers.seat, Some((_, known)) if Arc::ptr_eq(known, layout)) {
+            assert!(self.is_empty(), "L-4: the schedule of {group} has records of two maps");
             self.writers.seat = Some((group, Arc::clone(layout)));
             (self.foreign.seat, self.foreign.is_foreign) = (self.writers.seat.clone(), true);
         }

@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::late::{LateRules, Remapped, check_late};
 use super::map::{GroupMap, GroupsError};
-use super::planted::{ChainBug, GroupBug};
+use super::planted::{ChainBug, GroupBug, LateBug};
+use super::rule::Rule;
 use super::seating::Seating;
 use super::set::GroupSet;
 use crate::codec;
@@ -27,8 +29,11 @@ pub struct Layout {
     is_uniform: bool,
     /// Only with zones can the members change.
     seating: Option<Arc<Seating>>,
+    /// `None` while the map is the first one.
+    pub(super) remapped: Option<Arc<Remapped>>,
     bug: Option<GroupBug>,
     pub(crate) chain_bug: Option<ChainBug>,
+    pub(crate) late_bug: Option<LateBug>,
 }
 
 impl Layout {
@@ -58,8 +63,10 @@ impl Layout {
             nodes,
             is_uniform,
             seating: None,
+            remapped: None,
             bug: None,
             chain_bug: None,
+            late_bug: None,
         })
     }
 
@@ -115,14 +122,26 @@ impl Layout {
         let fronts = members(GroupId::ROOT).to_vec();
         let members: Vec<_> = [fronts].into_iter().chain(self.map.all().iter().map(by_zone)).collect();
         Self {
-            map: self.map.clone(),
             nodes: members.iter().flatten().copied().chain(leavers).collect(),
             members,
             is_uniform: false,
             seating: Some(Arc::clone(seating)),
-            bug: self.bug,
-            chain_bug: self.chain_bug,
+            ..self.clone()
         }
+    }
+
+    pub(super) fn with_map(&self, map: GroupMap) -> Self {
+        Self { map, ..self.clone() }
+    }
+
+    /// The first layout of a cluster that has these late rules from its start, because it is rebuilt
+    /// from one that had them. Returns `None` if they are not possible.
+    pub(crate) fn beginning_with(mut self, placed: Vec<Rule>) -> Option<Self> {
+        if !placed.is_empty() {
+            check_late(&placed, self.map.all().len()).ok()?;
+            self.seating = Some(Arc::new(self.seating?.with_late(LateRules { placed, closed: None })));
+        }
+        Some(self)
     }
 
     /// The zones, and the members that the groups should have; `None` if members cannot change.
@@ -150,15 +169,23 @@ impl Layout {
     pub fn encode(&self) -> Value {
         let mut bytes = Vec::new();
         codec::encode_plain(&(Vec::from_iter(self.map.rows()), &self.members), &mut bytes);
+        let late = self.seating.as_ref().map(|seating| &seating.late().placed);
+        if let Some(rules) = late.filter(|rules| !rules.is_empty()) {
+            codec::encode_plain(rules, &mut bytes);
+        }
         Value::new(bytes)
     }
 
     /// Reads what [`Layout::encode`] has written of the first layout of a cluster.
     #[doc(hidden)]
     pub fn decode(encoded: &Value) -> Option<Self> {
-        let (rows, members): (Vec<Value>, Vec<Vec<NodeId>>) = codec::decode_plain(encoded.as_bytes()).ok()?;
+        let bytes = encoded.as_bytes();
+        let without_rules = || codec::decode_plain(bytes).ok().map(|first| (first, Vec::new()));
+        let (first, late) = codec::decode_plain(bytes).ok().or_else(without_rules)?;
+        let (rows, members): (Vec<Value>, Vec<Vec<NodeId>>) = first;
         let of_group = |group: GroupId| members.get(group.number() as usize).cloned().unwrap_or_default();
-        Self::new(GroupMap::from_rows(rows.iter())?, of_group).ok()?.in_zones()
+        let layout = Self::new(GroupMap::from_rows(rows.iter())?, of_group).ok()?;
+        layout.in_zones()?.beginning_with(late)
     }
 
     /// The owner of every key.

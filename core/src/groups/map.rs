@@ -1,4 +1,5 @@
-//! Which group owns a key. The map is fixed when a database is made.
+//! Which group owns a key. A database gets its map when it is made, and a cluster can add
+//! [late rules](super::late) for ranges without rows.
 //!
 //! The key space is cut into ranges. A range belongs to one group, or is hashed: each key falls
 //! into a bucket, and rendezvous hashing gives each bucket a group. The keys themselves do not
@@ -81,6 +82,14 @@ pub struct GroupMap {
     spans: Vec<Span>,
 }
 
+/// All that a map says of one key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Location {
+    pub(crate) owner: GroupId,
+    pub(crate) partition: Option<u64>,
+    pub(crate) is_shared: bool,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Span {
     start: Key,
@@ -111,21 +120,8 @@ impl GroupMap {
         let mut starts = BTreeMap::from([(Key::default(), Target::Buckets(BUCKETS)), system]);
         for Rule { range, target } in rules {
             let range = range.of_users();
+            check(&range, &target, count)?;
             let start = range.start().clone();
-            if range.is_empty() || target == Target::Buckets(0) {
-                return Err(GroupsError::Empty(start));
-            }
-            if let Target::Group(group) = target
-                && !(1..=count).contains(&group)
-            {
-                return Err(GroupsError::NoGroup { start, group, count });
-            }
-            if let Target::Unhashable(component) = target {
-                return Err(GroupsError::Component { start, component });
-            }
-            if target == Target::Shared && !range.within(&KeyRange::prefix(job::OWN_PREFIX.into())).is_empty() {
-                return Err(GroupsError::SharedSchedule(start));
-            }
             let end = range.end().expect("the keys of users have an end").clone();
             let (_, behind) = starts
                 .range(..=end.clone())
@@ -145,21 +141,90 @@ impl GroupMap {
         Ok(Self { all, spans })
     }
 
+    /// This map with further rules, which count where they overlap with anything before.
+    pub(crate) fn with(&self, rules: &[Rule]) -> Result<Self, GroupsError> {
+        let mut next = self.clone();
+        for Rule { range, target } in rules {
+            let range = range.of_users();
+            check(&range, target, self.all.len() as u32)?;
+            let end = range.end().expect("the keys of users have an end");
+            let behind = Span {
+                start: end.clone(),
+                ..next.from(end)[0].clone()
+            };
+            let inside = Span::new(range.start().clone(), target.clone(), self.all);
+            let first = next.spans.partition_point(|span| span.start < inside.start);
+            let last = next.spans.partition_point(|span| span.start <= behind.start);
+            next.spans.splice(first..last, [inside, behind]);
+        }
+        next.spans.dedup_by(|one, other| one.places_like(other));
+        Ok(next)
+    }
+
+    /// The ranges that `other` places differently, ascending.
+    pub(crate) fn ranges_unlike(&self, other: &Self) -> Vec<KeyRange> {
+        let starts: BTreeSet<_> = self.spans.iter().chain(&other.spans).map(|span| &span.start).collect();
+        let pieces = starts.iter().zip(starts.iter().skip(1));
+        pieces
+            .filter(|(start, _)| !self.from(start)[0].places_like(&other.from(start)[0]))
+            .map(|(start, end)| KeyRange::new((*start).clone(), (*end).clone()))
+            .collect()
+    }
+
+    /// How a range is placed, if that is the same for all its keys and could have been implied.
+    pub(super) fn implied_target(&self, range: &KeyRange) -> Option<Target> {
+        let [span] = Vec::from_iter(self.within(range))[..] else {
+            return None;
+        };
+        Some(match span.by.clone() {
+            _ if span.buckets.len() != usize::from(BUCKETS) => return None,
+            None => Target::Buckets(BUCKETS),
+            Some(by) if span.skipped.is_empty() => Target::Leading(by),
+            Some(by) => Target::Local(by, span.skipped.clone()),
+        })
+    }
+
     /// All groups that may own keys.
     pub fn all(&self) -> GroupSet {
         self.all
     }
 
     /// The group that owns `key`.
+    #[inline]
     pub fn owner(&self, key: &Key) -> GroupId {
-        if key.is_system() {
-            return marks::group_of(key)
-                .filter(|group| self.all.contains(*group))
-                .unwrap_or(GroupId::FIRST);
+        self.locate(key).owner
+    }
+
+    #[inline]
+    pub(crate) fn locate(&self, key: &Key) -> Location {
+        match key.is_system() {
+            true => Location {
+                owner: self.named(marks::group_of(key).unwrap_or(GroupId::FIRST)),
+                partition: None,
+                is_shared: false,
+            },
+            false => self.locate_row(key),
         }
-        let shard = job::placed_by(key);
-        let key = shard.as_ref().unwrap_or(key);
-        self.from(key)[0].owner(key)
+    }
+
+    fn locate_row(&self, key: &Key) -> Location {
+        let Some(shard) = job::placed_by(key) else {
+            return self.from(key)[0].locate(key);
+        };
+        Location {
+            partition: Some(xxh3_64(shard.as_bytes())),
+            ..self.from(&shard)[0].locate(&shard)
+        }
+    }
+
+    /// The group that a mark means by this number.
+    #[inline]
+    pub(crate) fn named(&self, group: GroupId) -> GroupId {
+        if self.all.contains(group) {
+            group
+        } else {
+            GroupId::FIRST
+        }
     }
 
     /// Whether a write of `key` concerns only its owner, and gives no order to an executor.
@@ -213,9 +278,7 @@ impl GroupMap {
     /// The hash of the partition of `key`, if it lies in one. Each shard of the schedule is one
     /// too.
     pub(crate) fn partition_of(&self, key: &Key) -> Option<u64> {
-        job::placed_by(key)
-            .map(|shard| xxh3_64(shard.as_bytes()))
-            .or_else(|| self.from(key)[0].partition_of(key))
+        self.locate(key).partition
     }
 
     pub(crate) fn owner_of_partition(&self, hash: u64) -> GroupId {
@@ -240,8 +303,7 @@ impl GroupMap {
 
     /// Whether a key of the range may lie in a partition.
     pub(crate) fn has_partitions(&self, range: &KeyRange) -> bool {
-        self.within(range).any(|span| span.by.is_some())
-            || !range.within(&KeyRange::prefix(job::OWN_PREFIX.into())).is_empty()
+        self.within(range).any(|span| span.by.is_some()) || has_own_tables(range)
     }
 
     /// Whether a rule gives every group a copy of `key`.
@@ -260,7 +322,7 @@ impl GroupMap {
 
     /// Whether all groups must take part in a write of `key`.
     pub(crate) fn is_for_all(&self, key: &Key) -> bool {
-        self.is_copied(key) || Level::is_under(key)
+        self.is_shared(key) || is_always_for_all(key)
     }
 
     /// The groups that a query reads.
@@ -387,6 +449,32 @@ impl GroupMap {
     }
 }
 
+/// Whether all groups must take part in a write of `key`, whatever the rules are.
+#[inline]
+pub(crate) fn is_always_for_all(key: &Key) -> bool {
+    protected::is_copied(key) || Level::is_under(key)
+}
+
+/// Checks a rule for a range of users' keys, among so many groups.
+pub(super) fn check(range: &KeyRange, target: &Target, count: u32) -> Result<(), GroupsError> {
+    let start = range.start().clone();
+    match target {
+        _ if range.is_empty() || *target == Target::Buckets(0) => Err(GroupsError::Empty(start)),
+        &Target::Group(group) if !(1..=count).contains(&group) => Err(GroupsError::NoGroup { start, group, count }),
+        Target::Unhashable(component) => {
+            let component = component.clone();
+            Err(GroupsError::Component { start, component })
+        }
+        Target::Shared if has_own_tables(range) => Err(GroupsError::SharedSchedule(start)),
+        _ => Ok(()),
+    }
+}
+
+/// Whether a range overlaps Plimsoll's own tables.
+pub(super) fn has_own_tables(range: &KeyRange) -> bool {
+    !range.within(&KeyRange::prefix(job::OWN_PREFIX.into())).is_empty()
+}
+
 /// The group of a bucket.
 fn winner(bucket: u16, all: GroupSet) -> GroupId {
     let weight = |group: &GroupId| xxh3_64_with_seed(&group.number().to_le_bytes(), xxh3_64(&bucket.to_le_bytes()));
@@ -424,16 +512,25 @@ impl Span {
         }
     }
 
-    fn owner(&self, key: &Key) -> GroupId {
-        let hash = || self.partition_of(key).unwrap_or_else(|| xxh3_64(key.as_bytes()));
-        match &self.buckets[..] {
-            [only] => *only,
-            buckets => buckets[(hash() % buckets.len() as u64) as usize],
-        }
+    fn places_like(&self, other: &Self) -> bool {
+        (&self.buckets, &self.by, &self.skipped, self.is_shared)
+            == (&other.buckets, &other.by, &other.skipped, other.is_shared)
     }
 
-    fn partition_of(&self, key: &Key) -> Option<u64> {
-        Some(xxh3_64(&key.as_bytes()[self.by.as_ref()?.find(key, &self.skipped)?]))
+    #[inline]
+    fn locate(&self, key: &Key) -> Location {
+        let components = self.by.as_ref().and_then(|by| by.find(key, &self.skipped));
+        let partition = components.map(|components| xxh3_64(&key.as_bytes()[components]));
+        let hash = || partition.unwrap_or_else(|| xxh3_64(key.as_bytes()));
+        let owner = match &self.buckets[..] {
+            [only] => *only,
+            buckets => buckets[(hash() % buckets.len() as u64) as usize],
+        };
+        Location {
+            owner,
+            partition,
+            is_shared: self.is_shared,
+        }
     }
 
     /// The keys that begin like `key`, up to the end of its partition's components.
@@ -445,7 +542,7 @@ impl Span {
     /// The groups that may own one of its keys in `range`.
     fn owners_of(&self, range: &KeyRange) -> GroupSet {
         match self.rows_beside(range.start()) {
-            Some(rows) if rows.covers(range) => GroupSet::default().with(self.owner(range.start())),
+            Some(rows) if rows.covers(range) => GroupSet::default().with(self.locate(range.start()).owner),
             _ => self.owners,
         }
     }

@@ -74,14 +74,15 @@ impl Layout {
     pub(crate) fn mark_claims(&self, transaction: &mut Transaction, claims: &mut Claims, chain: Option<GroupId>) {
         let (map, Header { call, mark: build, .. }) = (self.map(), Header::of(transaction));
         let home = self.home_by_id(transaction.id, call.long(), || claims.groups(map));
-        let (runner, holds) = (
-            chain.unwrap_or_else(|| claims.runner(map, home)),
-            call.long().is_some_and(|one| one.holder.is_some()),
-        );
+        let holds = call.long().is_some_and(|one| one.holder.is_some());
+        if let Some(claim) = claims.sole_partition().filter(|_| chain.is_none() && !holds) {
+            transaction.footprint = marks_of_partition(&claim, home);
+            build.inspect(|build| build.put(&mut transaction.footprint));
+            return;
+        }
+        let runner = chain.unwrap_or_else(|| claims.runner(map, home));
         loop {
-            transaction.footprint = self
-                .with_reservations(claims.footprint(map, runner), None, holds)
-                .read(Mark::Home(home).key());
+            transaction.footprint = self.marks_of_claims(claims, runner, home, holds);
             if chain.is_some() {
                 transaction.footprint = std::mem::take(&mut transaction.footprint).read(Mark::Chain(runner).key());
             }
@@ -90,6 +91,11 @@ impl Layout {
                 return;
             }
         }
+    }
+
+    fn marks_of_claims(&self, claims: &mut Claims, runner: GroupId, home: GroupId, holds: bool) -> Footprint {
+        let marked = self.with_reservations(claims.footprint(self.map(), runner), None, holds);
+        marked.read(Mark::Home(home).key())
     }
 
     /// Gives a transaction with declared keys its home by its id. Handles choose ids whose home is
@@ -159,7 +165,7 @@ impl Layout {
         if wrapped.is_none() && is_plain && !is_guarded && !Order::is_given_by(thunk) {
             return false;
         }
-        let has_home = Mark::Home(self.home_of(*id)).is_in(footprint);
+        let named_home = Mark::among(&footprint.reads).find(|mark| matches!(mark, Mark::Home(_)));
         let build_and_trust = Marked::of(footprint).and(footprint.reads.last().cloned());
         Marked::take(footprint);
         let mut marked = std::mem::take(footprint);
@@ -177,13 +183,14 @@ impl Layout {
         } else if is_guarded {
             marks.push(Mark::Home(home));
         } else if &*thunk.name == Collect::NAME {
-            marks.extend(marked.writes.first().map(|key| Mark::Home(self.map().owner(key))));
+            let by_key = marked.writes.first().map(|key| Mark::Home(self.map().owner(key)));
+            marks.extend(named_home.or(by_key));
         } else if Order::is_given_by(thunk) {
             // Its ranges are deleted without being read.
             marked.ranges.clear();
             marks.push(Mark::Everywhere);
-        } else if has_home {
-            marks.push(Mark::Home(home));
+        } else {
+            marks.extend(named_home);
         }
         *footprint = marked.read_all(marks.into_iter().map(Mark::key));
         footprint.reads.extend(build_and_trust);
@@ -219,11 +226,40 @@ impl Layout {
     }
 }
 
+/// [`Layout::marks_of_claims`] for the most common call, which stays within one partition.
+fn marks_of_partition(claim: &Claim, home: GroupId) -> Footprint {
+    // The last place is for the mark of the build.
+    let mut reads = Vec::with_capacity(5);
+    reads.extend([
+        Mark::Home(home).key(),
+        claim.key(),
+        Reservations::key_in(claim.group),
+        Mark::Runner(claim.group).key(),
+    ]);
+    let footprint = Footprint {
+        reads,
+        ..Footprint::new()
+    };
+    footprint.in_order()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::groups::GroupMap;
     use crate::id::NodeId;
+
+    #[test]
+    fn the_short_path_for_one_partition_gives_the_same_marks() {
+        let layout = Layout::new(GroupMap::new(3, []).unwrap(), |group| vec![NodeId::new(group.number())]).unwrap();
+        for (hash, home) in (0..30).zip(layout.map().all().iter().cycle()) {
+            let mut claims = Claims::default();
+            claims.add_partition(layout.map(), hash);
+            let (short, runner) = (claims.sole_partition().unwrap(), claims.runner(layout.map(), home));
+            let general = layout.marks_of_claims(&mut claims, runner, home, false);
+            assert_eq!(marks_of_partition(&short, home), general);
+        }
+    }
 
     #[test]
     fn a_declared_call_has_the_home_of_its_id_whichever_keys_it_declares_and_whoever_runs_it() {

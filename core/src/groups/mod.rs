@@ -9,6 +9,7 @@ mod claims;
 mod contribution;
 mod forget;
 pub(crate) mod implied;
+pub(crate) mod late;
 mod layout;
 mod map;
 mod marking;
@@ -29,12 +30,13 @@ pub use contribution::{Contribution, Given, Unread, Values};
 pub use forget::Forget;
 pub use layout::Layout;
 pub use map::{GroupMap, GroupsError};
+pub(crate) use map::{Location, is_always_for_all};
 pub(crate) use note::{Fetch, Fetches, Note, Ran};
 #[doc(hidden)]
 pub use pairs::{Mismatch, PairSum};
-pub(crate) use planted::ChainBug;
 #[doc(hidden)]
 pub use planted::GroupBug;
+pub(crate) use planted::{ChainBug, LateBug};
 pub use rule::Rule;
 #[doc(hidden)]
 pub use seating::Seating;

@@ -67,3 +67,24 @@ impl ChainBug {
     /// All of them.
     pub const ALL: &[Self] = <Self as strum::VariantArray>::VARIANTS;
 }
+
+/// One of the rules L-1 to L-5 that is left out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, strum::EnumString, strum::VariantArray)]
+#[strum(serialize_all = "kebab-case")]
+pub enum LateBug {
+    /// Fronts issue records that write a closed range.
+    WritesWhileClosed,
+    /// The check from before a range was closed counts.
+    ChecksEarly,
+    /// A record that is held back or reissued keeps its route.
+    RouteKept,
+    /// Records and snapshots get the latest map, whatever their time.
+    LatestMap,
+    /// A home by key follows the latest map.
+    HomeMoves,
+}
+
+impl LateBug {
+    /// All of them.
+    pub const ALL: &[Self] = <Self as strum::VariantArray>::VARIANTS;
+}

@@ -10,13 +10,13 @@ use crate::table::{KeyType, Table, TableKey, component, range_of};
 pub(super) const BUCKETS: u16 = 4_096;
 
 /// Where the keys of a range are kept.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Rule {
     pub(super) range: KeyRange,
     pub(super) target: Target,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub(super) enum Target {
     Group(u32),
     Buckets(u16),
@@ -30,7 +30,7 @@ pub(super) enum Target {
 }
 
 /// The first components of a table's keys.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub(super) struct Leading {
     /// Where they begin, which is behind the table's name.
     start: usize,
@@ -118,6 +118,7 @@ impl Leading {
     }
 
     /// Where they lie in `key`, behind the `skipped` ones; `None` if it ends too early.
+    #[inline]
     pub(super) fn find(&self, key: &Key, skipped: &[Option<usize>]) -> Option<Range<usize>> {
         let bytes = key.as_bytes();
         let pass = |start: usize, width: &Option<usize>| match width {

@@ -1,22 +1,60 @@
-//! Which zone each node is in, and which members each group should have.
+//! Which zone each node is in, which members each group should have, and the late rules.
 //!
 //! Every decree of the root group carries this, so its changes have one order. A group follows it
 //! by decrees of its own. See `docs/internals/protocol.md#moving-a-replica`.
 
 use std::collections::BTreeMap;
 
+use bincode::de::Decoder;
+use bincode::enc::Encoder;
+use bincode::error::{DecodeError, EncodeError};
+
+use super::late::{LateRules, check_late};
 use crate::encoding::{Decode, Encode};
 use crate::id::{GroupId, NodeId};
 use crate::limits::{GROUPS_MAX, MEMBERS_MAX};
 
 /// The zones of a cluster's nodes, and the node that each group should have in each zone.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Seating {
     /// Counted from 1. Nodes that have left stay here, since a group may still have them.
     zones: BTreeMap<NodeId, u32>,
     /// By group, and then by zone.
     groups: Vec<Vec<NodeId>>,
+    late: LateRules,
 }
+
+/// What a seating can have from level 6 on. The encoding of earlier levels begins with the number of
+/// nodes, which is never zero. So a zero announces a list of these, which the rest then follows.
+#[derive(Encode, Decode)]
+enum Addition {
+    LateRules(LateRules),
+}
+
+impl Encode for Seating {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        if self.late != LateRules::default() {
+            (0_usize, vec![Addition::LateRules(self.late.clone())]).encode(encoder)?;
+        }
+        (&self.zones, &self.groups).encode(encoder)
+    }
+}
+
+impl<Context> Decode<Context> for Seating {
+    fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let (mut zones, mut late) = (BTreeMap::decode(decoder)?, LateRules::default());
+        if zones.is_empty() {
+            for Addition::LateRules(rules) in Vec::decode(decoder)? {
+                late = rules;
+            }
+            zones = BTreeMap::decode(decoder)?;
+        }
+        let groups = Vec::decode(decoder)?;
+        Ok(Self { zones, groups, late })
+    }
+}
+
+bincode::impl_borrow_decode!(Seating);
 
 /// Why the nodes or the groups of a cluster cannot be changed like this.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Encode, Decode)]
@@ -80,6 +118,15 @@ pub enum SeatingError {
         /// The group.
         group: u32,
     },
+    /// A late rule would give rows another owner. The words name their table or range.
+    #[error(
+        "{0} has rows, and a rule cannot move them; give a new table or index another name, or use \
+         `plimsoll rebuild --groups`"
+    )]
+    HasRows(String),
+    /// Late rules are not possible, for this reason.
+    #[error("the rules were not added: {0}")]
+    NotPlaced(String),
 }
 
 impl Seating {
@@ -89,11 +136,15 @@ impl Seating {
         let dealt = (1..=groups.first()?.len() as u32).cycle();
         let mut zones: BTreeMap<_, _> = fronts.iter().copied().zip(dealt).collect();
         zones.extend(groups.iter().flat_map(|members| members.iter().copied().zip(1..)));
-        let groups = groups.to_vec();
-        Some(Self { zones, groups }).filter(|seating| seating.zones.len() == fronts.len() && seating.is_possible())
+        let seating = Self {
+            zones,
+            groups: groups.to_vec(),
+            late: LateRules::default(),
+        };
+        Some(seating).filter(|seating| seating.zones.len() == fronts.len() && seating.is_possible())
     }
 
-    /// Whether every group has one member in each zone.
+    /// Whether every group has one member in each zone, and the rules fit the groups.
     pub(crate) fn is_possible(&self) -> bool {
         let count = self.zone_count();
         let is_seated =
@@ -102,6 +153,15 @@ impl Seating {
             && self.groups.len() <= GROUPS_MAX as usize
             && self.groups.iter().all(is_seated)
             && self.zones.values().all(|zone| (1..=count).contains(zone))
+            && check_late(&self.late.placed, self.groups.len()).is_ok()
+    }
+
+    pub(crate) fn late(&self) -> &LateRules {
+        &self.late
+    }
+
+    pub(crate) fn with_late(&self, late: LateRules) -> Self {
+        Self { late, ..self.clone() }
     }
 
     /// How many zones there are.

@@ -1,14 +1,21 @@
 //! What shells and models need of partitions and claims.
 
 pub use crate::groups::implied::{implied_rules, rule_mistake};
-pub use crate::groups::planted::ChainBug;
-use crate::groups::{Claims, Given, Layout, Note};
+use std::sync::Arc;
+
+use crate::driver::{Caller, Driver, Effect};
+use crate::engine::Call;
+use crate::groups::late::check_late;
+pub use crate::groups::planted::{ChainBug, LateBug};
+use crate::groups::{Claims, Given, GroupMap, Layout, Note, Rule};
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Key, Value};
+use crate::protocol::decree::Decree;
 use crate::record::{Header, Route};
 use crate::replica::DiskState;
 pub use crate::replica::partition::{load_groups, save_groups};
 use crate::thunk::Registry;
+use crate::time::{Hlc, Now};
 use crate::transaction::{Footprint, ThunkId, Transaction};
 
 /// Where a call of the program belongs.
@@ -56,12 +63,12 @@ pub fn mark_home(layout: &Layout, transaction: &mut Transaction) {
 }
 
 /// Whether a logged call of the program has another home than its id gives (I-34).
-pub fn has_wrong_home(layout: &Layout, transaction: &Transaction) -> bool {
+pub fn has_wrong_home(layout: &Arc<Layout>, time: Hlc, transaction: &Transaction) -> bool {
     let call = Header::of(transaction).call;
     !layout.is_uniform()
         && call.is_of_program()
         && call.run().is_none()
-        && Route::of(transaction, layout.map()).home != layout.home_of(transaction.id)
+        && Route::of(transaction, map_at(layout, time)).home != layout.home_of(transaction.id)
 }
 
 /// Marks a transaction as a front does after a dry run that has `touched` this, and these misses.
@@ -77,6 +84,37 @@ pub fn claim(layout: &Layout, transaction: &mut Transaction, touched: Footprint,
 /// Plants a bug in every node with this layout.
 pub fn plant(layout: &mut Layout, bug: ChainBug) {
     layout.chain_bug = Some(bug);
+}
+
+/// The same for a bug in the late rules.
+pub fn plant_late(layout: &mut Layout, bug: Option<LateBug>) {
+    layout.late_bug = bug;
+}
+
+/// The late rules that the handles of `registry` have been told of.
+pub fn late_rules(registry: &Registry) -> Vec<Rule> {
+    Layout::of(registry).map_or(Vec::new(), |layout| layout.late_rules().to_vec())
+}
+
+/// The layout of a handle that learns of these late rules; `None` unless they are possible and new.
+pub fn with_late_rules(layout: &Arc<Layout>, rules: &[Rule]) -> Option<Arc<Layout>> {
+    let are_new = rules.len() > layout.late_rules().len() && check_late(rules, layout.map().all().len()).is_ok();
+    are_new.then(|| Arc::clone(layout).remapped(Hlc::ZERO, rules))
+}
+
+/// The layout after the next decree of the root group, or after one that it has seen before.
+pub fn after_decree(layout: &Arc<Layout>, decree: &Decree) -> Arc<Layout> {
+    layout.after(decree.seating())
+}
+
+/// The map of the records at a time.
+pub fn map_at(layout: &Arc<Layout>, time: Hlc) -> &GroupMap {
+    layout.at(time).map()
+}
+
+/// Asks a driver for late rules, which its released calls cannot do.
+pub fn place<C: Caller>(driver: &mut Driver<C>, now: Now, caller: C, rules: Vec<Rule>, effects: &mut Vec<Effect<C>>) {
+    driver.call(now, caller, Call::Place(rules), effects);
 }
 
 /// For how many keys a runner has to look up its own writes, if these are start values.

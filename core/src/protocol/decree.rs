@@ -8,6 +8,7 @@ use crate::encoding::{Decode, Encode};
 
 use super::config::Membership;
 use super::placement::Placement;
+use crate::groups::Seating;
 use crate::id::{Epoch, NodeId};
 use crate::time::{Hlc, Timestamp};
 
@@ -65,6 +66,11 @@ impl Decree {
             true => Err("it changes more members than one reconfiguration can"),
             false => Ok(()),
         }
+    }
+
+    /// The start of its epoch and its seating, if it is one of a root group with zones.
+    pub(crate) fn seating(&self) -> Option<(Hlc, &Seating)> {
+        Some((self.start, self.placement.seating()?))
     }
 
     /// The last valid position in the stream of `coordinator`.

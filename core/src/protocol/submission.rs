@@ -2,13 +2,13 @@
 //!
 //! The coordinator answers a client once its own replica has evaluated the transaction.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use super::{Refusal, Reply};
 use crate::groups::Route;
-use crate::id::{NodeId, RequestId};
+use crate::id::{NodeId, RequestId, TransactionId};
 use crate::limits::{STREAM_BYTES_KEPT_MAX, UNSTABLE_BYTES_MAX};
 use crate::time::Hlc;
 use crate::transaction::{Record, Settlement};
@@ -18,6 +18,8 @@ use crate::transaction::{Record, Settlement};
 pub(crate) struct Submissions {
     /// Ascending. Nearly all join at the back and leave at the front.
     waiting: VecDeque<(Hlc, Submission)>,
+    /// The ids of those that span groups.
+    across: BTreeSet<TransactionId>,
 }
 
 /// A caller that waits.
@@ -37,6 +39,15 @@ pub(crate) struct Routed {
     pub(crate) is_doubtful: bool,
     /// The bytes that its thunk has touched, if they are many.
     pub(crate) price: Option<u64>,
+    /// Whether the owner of one of its keys may have changed since it got its marks (L-4).
+    pub(crate) is_outdated: bool,
+}
+
+impl Submission {
+    fn id_across_groups(&self) -> Option<TransactionId> {
+        let routed = self.routed.as_ref().filter(|routed| routed.route.is_across())?;
+        Some(routed.record.transaction.id)
+    }
 }
 
 impl Submissions {
@@ -74,9 +85,17 @@ impl Submissions {
         self.waiting.is_empty()
     }
 
+    /// Whether a transaction across groups waits under this id.
+    pub(crate) fn has_across_groups(&self, id: TransactionId) -> bool {
+        self.across.contains(&id)
+    }
+
     /// Makes `request` wait for the transaction at `hlc`.
     pub(crate) fn wait(&mut self, hlc: Hlc, request: RequestId, routed: Option<Box<Routed>>) {
         let submission = (hlc, Submission { request, routed });
+        if let Some(id) = submission.1.id_across_groups() {
+            self.across.insert(id);
+        }
         if self.waiting.back().is_none_or(|(last, _)| *last < hlc) {
             return self.waiting.push_back(submission);
         }
@@ -129,13 +148,15 @@ impl Submissions {
     /// Removes and returns the request that waits for the transaction at `hlc`.
     pub(crate) fn take(&mut self, hlc: Hlc) -> Option<Submission> {
         let first = self.waiting.pop_front_if(|(first, _)| *first == hlc);
-        Some(first.or_else(|| self.waiting.remove(self.position(hlc).ok()?))?.1)
+        let (_, taken) = first.or_else(|| self.waiting.remove(self.position(hlc).ok()?))?;
+        if let Some(id) = taken.id_across_groups() {
+            self.across.remove(&id);
+        }
+        Some(taken)
     }
 
     /// Removes and returns every request that waits. This node will not see the outcomes.
     pub(crate) fn abandon(&mut self) -> impl Iterator<Item = RequestId> {
-        std::mem::take(&mut self.waiting)
-            .into_iter()
-            .map(|(_, one)| one.request)
+        std::mem::take(self).waiting.into_iter().map(|(_, one)| one.request)
     }
 }

@@ -179,7 +179,7 @@ impl Mark {
     }
 
     /// The marks among these ascending keys.
-    pub(super) fn among(keys: &[Key]) -> impl Iterator<Item = Self> {
+    pub(crate) fn among(keys: &[Key]) -> impl Iterator<Item = Self> {
         keys.iter().rev().take_while(|key| key.is_system()).filter_map(Self::of)
     }
 

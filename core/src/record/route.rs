@@ -35,7 +35,7 @@ impl Route {
         let (mut home, mut evaluators) = (None, GroupSet::default());
         for mark in Mark::among(reads) {
             match mark {
-                Mark::Home(_) => home = Some(map.owner(&mark.key())),
+                Mark::Home(group) => home = Some(map.named(group)),
                 Mark::Open(group) => evaluators = evaluators.with(group),
                 Mark::Runner(group) => {
                     let scanned = ranges.iter().flat_map(|range| map.owners(range).iter());

@@ -14,7 +14,7 @@ use super::expiry;
 use super::view::{Portion, View};
 use crate::codec::{decode_value, table_in};
 use crate::encoding::{Decode, Encode};
-use crate::id::TransactionId;
+use crate::id::{GroupId, TransactionId};
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::{JOBS_IN_ROUND_BYTES_MAX, JOBS_IN_ROUND_MAX};
 use crate::time::Hlc;
@@ -92,6 +92,7 @@ fn behind<'a>(table: &str, key: &'a Key) -> &'a [u8] {
 }
 
 /// The key by which a row of the schedule is placed; `None` for any other key.
+#[inline]
 pub(crate) fn placed_by(key: &Key) -> Option<Key> {
     let bytes = key.as_bytes();
     let is_in = |table: &&str| {
@@ -358,12 +359,12 @@ pub struct Agenda {
     /// The last error of each of those jobs that was put off.
     pub(crate) errors: BTreeMap<JobId, String>,
     /// For each group, keys that have expired, and the last of their places in the queue.
-    pub(crate) expired: Vec<(Vec<Key>, Key)>,
+    pub(crate) expired: BTreeMap<GroupId, (Vec<Key>, Key)>,
 }
 
 impl Agenda {
-    /// What is due before `time`, in a snapshot that is evaluated up to `evaluated`.
-    pub(crate) fn before(time: Hlc, evaluated: Hlc, view: &dyn View) -> Self {
+    /// What is due before `time`, in a snapshot of `group` that is evaluated up to `evaluated`.
+    pub(crate) fn before(time: Hlc, group: GroupId, evaluated: Hlc, view: &dyn View) -> Self {
         let (mut jobs, mut bytes) = (Vec::new(), 0);
         for run in Run::first(view, JOBS_IN_ROUND_MAX).take_while(|run| run.due < time) {
             let stored = view.get(&run.id.job_key());
@@ -391,7 +392,11 @@ impl Agenda {
         Self {
             errors: postponed.filter_map(|(run, _)| error_of(run.id)).collect(),
             runs: jobs,
-            expired: Vec::from_iter(places.pop().map(|(last, _)| (keys, last))),
+            expired: places
+                .pop()
+                .map(|(last, _)| (group, (keys, last)))
+                .into_iter()
+                .collect(),
         }
     }
 }

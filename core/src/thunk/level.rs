@@ -92,6 +92,9 @@ impl Level {
     /// Calls with hot keys get one runner, to which partners give start values.
     pub(crate) const START_VALUES: Self = Self(6);
 
+    /// Decrees that add rules to the map of the groups.
+    pub(crate) const LATE_RULES: Self = Self(6);
+
     /// The name of the thunk that raises a cluster's level.
     #[doc(hidden)]
     pub const THUNK: &'static str = "plimsoll.level";

@@ -1,7 +1,8 @@
 //! Walks through clusters of groups: all checks hold, and each rule that is left out breaks one.
 
 use plimsoll_core::groups::GroupBug;
-use plimsoll_model::groups::sweep;
+use plimsoll_core::internal::groups::LateBug;
+use plimsoll_model::groups::{sweep, sweep_late};
 
 #[test]
 fn walks_through_groups_break_nothing_and_see_void_records_and_snapshots() {
@@ -17,6 +18,7 @@ fn walks_through_groups_break_nothing_and_see_void_records_and_snapshots() {
         "watches with changes",
         "wrong nodes contained",
         "wrong groups noticed",
+        "late rules that hold",
     ] {
         assert!(swept.counts.contains_key(what), "no {what}:\n{swept}");
     }
@@ -34,5 +36,19 @@ fn every_rule_that_is_left_out_breaks_a_check() {
             .unwrap_or_else(|| panic!("{bug} is not found"));
         let sound = sweep([seed], None);
         assert!(sound.failed.is_none(), "{sound}");
+    }
+}
+
+#[test]
+#[ignore = "a sweep of the long tier"]
+fn late_rules_hold_and_each_that_is_left_out_breaks_a_check() {
+    let seeds = || (5..2_400).step_by(8);
+    let sound = sweep(seeds(), None);
+    assert!(sound.failed.is_none(), "{sound}");
+    println!("{sound}");
+    for bug in LateBug::ALL {
+        let failed = sweep_late(seeds(), *bug).failed;
+        let (seed, _, violation) = failed.unwrap_or_else(|| panic!("{bug} is not found"));
+        println!("{bug}: seed {seed} fails {:?}", violation.check);
     }
 }

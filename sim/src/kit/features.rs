@@ -36,6 +36,8 @@ pub struct KitFeatures {
     pub has_bad_build: bool,
     /// One node gets a fault that lasts. See [`make_room_for_sickness`](crate::internal::make_room_for_sickness).
     pub has_sickness: bool,
+    /// An operator places keys that are about to be written, if the groups have zones.
+    pub has_late_rules: bool,
     /// One node is stopped while it runs a slow call.
     pub stops_in_call: bool,
     /// One replica diverges, and is restarted once it is quarantined.

@@ -25,6 +25,7 @@ use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Transaction;
 use plimsoll::transaction::{Abort, Outcome, ThunkId, Versioned};
 use plimsoll_core::internal::builds::{self, Active, Build};
+use plimsoll_core::internal::groups::map_at;
 use plimsoll_core::internal::{is_expired_row, stamp};
 use plimsoll_workload::check::ReplicaTrace;
 
@@ -90,7 +91,7 @@ pub(super) struct Replay<'a> {
     pub(super) seen: &'a Seen,
     pub(super) replicas: &'a [ReplicaTrace],
     /// The owners of the keys, if there are groups.
-    pub(super) layout: Option<&'a Layout>,
+    pub(super) layout: Option<&'a Arc<Layout>>,
     /// The keys with which the database began.
     pub(super) initial: &'a [(Key, Versioned)],
 }
@@ -148,7 +149,7 @@ impl Replay<'_> {
             return Some(GroupId::FIRST);
         };
         let transaction = self.admitted((at, id), thunk, arguments).ok()?;
-        Some(Route::of(&transaction, layout.map()).home)
+        Some(Route::of(&transaction, map_at(layout, at.hlc)).home)
     }
 
     /// The transaction as its coordinator has logged it.
@@ -234,7 +235,7 @@ impl Replay<'_> {
                         &Watched {
                             view: replayed,
                             reads,
-                            map: self.layout.map(Layout::map),
+                            map: self.layout.map(|layout| map_at(layout, at.hlc)),
                         },
                     );
                     evaluated.map_err(|error| error.to_string())

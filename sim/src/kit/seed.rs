@@ -259,11 +259,12 @@ impl Kit {
             (self.features.has_live_queries).then(|| world.add_reading_subscriber(Seed(seed).stream("subscriber")));
         let poison = self.add_trouble(&mut world, Seed(seed), is_first);
         let (jobs, positions, stalls) = (world.note_jobs(), world.note_positions(), world.note_stalls());
-        let mut ends = Vec::new();
+        let (layout, mut ends) = (world.note_layout(), Vec::new());
         let mut on_end = |node, content: &Content| ends.push(sight_of(format!("replica {node}, in the end,"), content));
         let mut virtual_us = 0;
         let (mut run, clients) = world.run(&mut |progress| virtual_us = progress.time_us, &mut on_end);
 
+        let layout = layout.take();
         let (fleet, unprepared) = clients.into_fleet();
         let unanswered = fleet.final_reads_unanswered();
         let recorder = fleet.into_recorder();
@@ -309,10 +310,13 @@ impl Kit {
         let mut verdicts = Vec::from_iter(verdicts.into_iter().map(|(name, verdict)| (name.to_owned(), verdict)));
         let unprepared: Vec<String> = unprepared.into_iter().collect();
         verdicts.push(("set-up".to_owned(), fail_if_any("not-prepared", unprepared, 0)));
-        if let Some(layout) = topology.layout().filter(|_| self.features.deploys_freely) {
+        if let Some(layout) = layout.as_ref().filter(|_| self.features.deploys_freely) {
             // Few calls are repeated across a switch, so a second effect would seldom show this.
-            let strays = seen.records.values().filter(|one| has_wrong_home(layout, one));
-            let strays = strays.map(|one| format!("{} has another home than its id gives (I-34)", one.id));
+            let strays = seen
+                .records
+                .iter()
+                .filter(|(at, one)| has_wrong_home(layout, at.hlc, one));
+            let strays = strays.map(|(_, one)| format!("{} has another home than its id gives (I-34)", one.id));
             verdicts.push(("homes".to_owned(), fail_if_any("wrong-home", strays.collect(), 0)));
         }
         let unregistered = unregistered(&ends, |thunk| {
@@ -332,7 +336,7 @@ impl Kit {
             kinds: &self.kinds,
             seen: &seen,
             replicas: &run.replicas,
-            layout: topology.layout().map(|layout| &**layout),
+            layout: layout.as_ref(),
             initial: origin.and_then(Origin::rebuilt).map_or(&[], |rebuilt| &rebuilt.entries),
         };
         let (outcomes, by_invariant) = self.judge(&replay);
@@ -349,7 +353,7 @@ impl Kit {
         let has_failed = verdicts.iter().any(|(_, verdict)| verdict.is_fail());
         let remains = Remains {
             sink,
-            rebuilt: rebuilds.pop(),
+            rebuilt: rebuilds.pop().filter(|last| !last.needs_late_rules),
             backups: match self.features.afterlife.is_some() && is_first {
                 true => backups(&replay, &outcomes),
                 false => Vec::new(),
@@ -397,6 +401,9 @@ impl Kit {
         }
         if self.features.has_sickness && is_first {
             world.let_sicken(seed.stream("sickness"));
+        }
+        if self.features.has_late_rules {
+            world.add_rules_late(seed.stream("late-rules"));
         }
         if self.features.stops_in_call {
             world.stop_in_a_call(seed.stream("slow-stop"));

@@ -44,8 +44,8 @@ pub enum Features {
     /// Calls are wrapped, stamped and marked with a build, as in a new cluster.
     #[default]
     Current,
-    /// The seed draws old records, live queries, hot keys, the kind of client and a fault that lasts.
-    /// Progress is judged for each group and node.
+    /// The seed draws old records, live queries, hot keys, late rules, the kind of client and a fault
+    /// that lasts. Progress is judged for each group and node.
     Drawn,
     /// Old records and no build, for seeds that tests have pinned for the trace that they give.
     Pinned,
@@ -137,6 +137,10 @@ impl Features {
     /// Whether one node gets a fault that lasts.
     pub(super) fn has_sickness(self, seed: Seed) -> bool {
         self == Self::Drawn && seed.stream("swarm.sickness").chance(1.0 / 3.0)
+    }
+
+    pub(super) fn has_late_rules(self, seed: Seed) -> bool {
+        self == Self::Drawn && !self.has_old_records(seed) && seed.stream("swarm.late-rules").chance(0.6)
     }
 
     pub(super) fn has_feed(self, seed: Seed) -> bool {

@@ -5,7 +5,7 @@ use std::fmt;
 use plimsoll::driver::SpeculationBug;
 use plimsoll::groups::GroupBug;
 use plimsoll::protocol::Bug;
-use plimsoll_core::internal::groups::ChainBug;
+use plimsoll_core::internal::groups::{ChainBug, LateBug};
 use serde::{Deserialize, Serialize};
 
 /// The faults of a run. Each probability is drawn separately for every frame.
@@ -79,6 +79,11 @@ impl FaultsConfig {
 
     /// The bug in the rules of start values that is planted.
     pub(crate) fn chain_bug(&self) -> Option<ChainBug> {
+        self.bug.as_deref()?.parse().ok()
+    }
+
+    /// The bug in the late rules that is planted.
+    pub(crate) fn late_bug(&self) -> Option<LateBug> {
         self.bug.as_deref()?.parse().ok()
     }
 

@@ -6,7 +6,7 @@ mod groups;
 use plimsoll::driver::SpeculationBug;
 use plimsoll::groups::GroupBug;
 use plimsoll::protocol::{Bug, Placement};
-use plimsoll_core::internal::groups::ChainBug;
+use plimsoll_core::internal::groups::{ChainBug, LateBug};
 use plimsoll_workload::{Arrivals, Distribution, WorkloadKind};
 
 use super::{CrashConfig, DiskFault, Place, Problem, Scenario, WorldConfig};
@@ -344,10 +344,11 @@ fn check_faults(scenario: &Scenario, problems: &mut Problems) {
         problems.number(format!("{key}.by_ms"), step.by_ms, -CLOCK_MS_MAX, CLOCK_MS_MAX);
     }
     let is_known = faults.core_bug().is_some() || faults.group_bug().is_some() || faults.speculation_bug().is_some();
-    if faults.bug.is_some() && !is_known && faults.chain_bug().is_none() {
+    if faults.bug.is_some() && !is_known && faults.chain_bug().is_none() && faults.late_bug().is_none() {
         let mut names: Vec<String> = Bug::ALL.iter().map(ToString::to_string).collect();
         names.extend(GroupBug::ALL.iter().map(ToString::to_string));
         names.extend(ChainBug::ALL.iter().map(ToString::to_string));
+        names.extend(LateBug::ALL.iter().map(ToString::to_string));
         names.extend(SpeculationBug::ALL.map(|bug| bug.name().to_owned()));
         problems.add("faults.bug", format!("no such bug; there are {}", names.join(", ")));
     }

@@ -44,6 +44,8 @@ pub(crate) struct Rebuilt {
     pub(crate) bound: Hlc,
     /// If it has other groups, the feed's sink at that moment, from which the feed must go on.
     pub(crate) regrouped_sink: Option<Rc<RefCell<Sink>>>,
+    /// Whether its rows lie by late rules, with which no scenario can begin.
+    pub(crate) needs_late_rules: bool,
 }
 
 pub(super) struct Rebuilds {
@@ -254,6 +256,7 @@ impl<C: Clients> World<C> {
             disk,
             bound: bounds[&GroupId::ROOT],
             regrouped_sink: Some(Rc::new(RefCell::new(sink))),
+            needs_late_rules: false,
         })
     }
 
@@ -302,5 +305,6 @@ fn finish(mut gathered: Gathered, sources: &Sources, disk: Arc<dyn Disk>, conten
         disk,
         bound: gathered.bound(),
         regrouped_sink: None,
+        needs_late_rules: (sources.kept().layout.iter()).any(|first| sources.with_late_rules(first.clone()) != *first),
     }
 }

@@ -22,6 +22,8 @@ pub(super) enum Caller {
     Change,
     /// An operator who moves a group.
     Move,
+    /// An operator who adds a late rule.
+    Rule,
     /// The scenario, which chooses other coordinators.
     Placement,
     /// The scenario, which lets a transaction be skipped.

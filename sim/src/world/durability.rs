@@ -2,13 +2,16 @@
 //!
 //! This module looks at disks, memberships and answers, and knows nothing of how nodes reach them.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use plimsoll::groups::{Layout, Route};
 use plimsoll::id::{Epoch, GroupId, NodeId, TransactionId};
 use plimsoll::protocol::LogEntry;
-use plimsoll::transaction::{Outcome, Transaction};
+use plimsoll::transaction::{Outcome, Record};
+use plimsoll_core::internal::groups::{after_decree, map_at};
 
 /// Nodes by their places, one bit each.
 type Nodes = u128;
@@ -27,7 +30,8 @@ pub(super) struct Durability {
     held: BTreeMap<TransactionId, Vec<(Part, Nodes)>>,
     members: BTreeMap<Part, Nodes>,
     /// With groups: their first members, and the groups of each transaction.
-    layout: Option<Arc<Layout>>,
+    /// With the late rules of all decrees that are on some disk.
+    pub(super) layout: Rc<RefCell<Option<Arc<Layout>>>>,
     /// Its records differ in them if it was submitted again under another build.
     routes: BTreeMap<TransactionId, Vec<Route>>,
 }
@@ -35,7 +39,7 @@ pub(super) struct Durability {
 impl Durability {
     pub(super) fn new(layout: Option<Arc<Layout>>) -> Self {
         Self {
-            layout,
+            layout: Rc::new(RefCell::new(layout)),
             ..Self::default()
         }
     }
@@ -49,6 +53,9 @@ impl Durability {
     /// Notes the members that the decrees among these entries give to groups that own keys.
     pub(super) fn on_decrees(&mut self, entries: &[LogEntry]) {
         for entry in entries {
+            if let (LogEntry::Decree(decree), Some(layout)) = (entry, &mut *self.layout.borrow_mut()) {
+                *layout = after_decree(layout, decree);
+            }
             if let LogEntry::Of(group, entry) = entry
                 && let LogEntry::Decree(decree) = &**entry
             {
@@ -58,11 +65,11 @@ impl Durability {
     }
 
     /// Notes that the disk of `node` has synced a record of the transaction.
-    pub(super) fn on_record(&mut self, node: usize, part: Part, transaction: &Transaction) {
-        if let Some(layout) = &self.layout {
+    pub(super) fn on_record(&mut self, node: usize, part: Part, Record { hlc, transaction }: &Record) {
+        if let Some(layout) = &*self.layout.borrow() {
             let (routes, route) = (
                 self.routes.entry(transaction.id).or_default(),
-                Route::of(transaction, layout.map()),
+                Route::of(transaction, map_at(layout, *hlc)),
             );
             if routes
                 .iter()
@@ -131,7 +138,11 @@ impl Durability {
             .flatten()
             .filter(|((of, _), _)| *of == group)
         {
-            let first = self.layout.as_ref().map_or(0, |layout| bits(layout.members(group)));
+            let first = self
+                .layout
+                .borrow()
+                .as_ref()
+                .map_or(0, |layout| bits(layout.members(group)));
             let members = self.members.get(&(group, *epoch)).copied().unwrap_or(first);
             let (disks, of) = ((nodes & members).count_ones(), members.count_ones());
             if 2 * disks > of {

@@ -463,6 +463,8 @@ impl Host {
                 let at_us = self.protocol.work(0);
                 self.answer(at_us, caller, answer, outside);
             }
+            // Simulated handles ask the node for its layout.
+            Effect::Remapped(_) => *outside.faults.entry("new-map").or_default() += 1,
             // A node whose disk is not the newest, or that runs twice, is expected to stop.
             Effect::Halt(_) if !self.is_counted_on() => {
                 let now_us = self.protocol.work(0);

@@ -24,6 +24,7 @@ mod faults;
 mod host;
 mod injection;
 mod journal;
+mod late_rules;
 mod leads;
 mod library;
 mod logged;
@@ -133,6 +134,7 @@ pub struct World<C> {
     divergence: Option<divergence::Divergence>,
     sickness: Option<sickness::Sickness>,
     slow_stop: Option<slow_stop::SlowStop>,
+    placer: Option<late_rules::Placer>,
     rebuilds: Option<afterlife::Rebuilds>,
     subscriber: Option<subscriber::Subscriber>,
     feed_copy: Option<consumer::FeedCopy>,
@@ -236,6 +238,7 @@ impl<C: Clients> World<C> {
             divergence: None,
             sickness: None,
             slow_stop: None,
+            placer: None,
             rebuilds: None,
             subscriber: None,
             feed_copy: None,
@@ -505,6 +508,7 @@ impl<C: Clients> World<C> {
                 self.look_for_the_end_of_the_tail(time_us);
                 self.step_sickness(time_us);
                 self.step_slow_stop(time_us);
+                self.step_placer(time_us);
                 self.step_divergence(time_us);
                 self.try_rebuilds(time_us);
                 self.operate(time_us);

@@ -532,12 +532,14 @@ impl Plimsoll {
     ///
     /// The error says whether the change was made, see [`ChangeMembersError`].
     pub async fn change_members(&self, at: u32, change: Change) -> Result<Epoch, ChangeMembersError> {
+        self.ask_for_decree(at, Call::Change(change)).await
+    }
+
+    pub(super) async fn ask_for_decree(&self, at: u32, call: Call) -> Result<Epoch, ChangeMembersError> {
         check_runtime()?;
         let replicas = self.shared.replicas();
         let replica = replicas.iter().find(|replica| replica.node.number() == at);
-        let sent = replica
-            .ok_or(ChangeMembersError::NoReplica(at))?
-            .send(Call::Change(change));
+        let sent = replica.ok_or(ChangeMembersError::NoReplica(at))?.send(call);
         let answer = sent.map_err(|not_taken| match not_taken {
             NotTaken::Refused(refusal) => ChangeMembersError::Refused(refusal),
             NotTaken::Stopped => ChangeMembersError::NoReplica(at),

@@ -11,7 +11,7 @@ use super::database::Plimsoll;
 use super::error::ChangeMembersError;
 use super::shared::check_runtime;
 use crate::driver::{Answer, GroupLoad};
-use crate::groups::{Layout, Route};
+use crate::groups::{Layout, Route, Rule};
 use crate::id::{GroupId, NodeId};
 use crate::protocol::{Change, ChangeError, Query, Refusal};
 use crate::transaction::Transaction;
@@ -23,7 +23,8 @@ const OTHERS_WITHIN: Duration = Duration::from_secs(1);
 type Loads = BTreeMap<NodeId, Vec<GroupLoad>>;
 
 impl Plimsoll {
-    /// The first layout of a cluster elsewhere, once one of its nodes has answered a call.
+    /// The first members and the present map of a cluster elsewhere, once one of its nodes has
+    /// answered a call.
     #[doc(hidden)]
     pub fn layout(&self) -> Option<&Layout> {
         self.shared.network.as_ref()?.layout()
@@ -73,6 +74,26 @@ impl Plimsoll {
             }
         }
         moved.map(drop)
+    }
+
+    /// Adds rules of placement for ranges that have no rows, all or none. Rules that hold already
+    /// are passed over, so the call can be repeated.
+    #[doc(hidden)]
+    pub async fn place(&self, rules: Vec<Rule>) -> Result<(), ChangeMembersError> {
+        let mut placed = Err(ChangeMembersError::NoReplica(0));
+        for replica in self.shared.replicas().iter() {
+            let call = Call::Place(rules.clone());
+            placed = self.ask_for_decree(replica.node.number(), call).await.map(drop);
+            let is_unreachable = matches!(
+                placed,
+                Err(ChangeMembersError::NoReplica(_)
+                    | ChangeMembersError::Refused(Refusal::Unreachable { .. } | Refusal::NoConnection { .. }))
+            );
+            if !is_unreachable {
+                break;
+            }
+        }
+        placed
     }
 
     /// What each node that answers knows of the groups. The error says in words why none does.

@@ -6,9 +6,10 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
 use tokio::sync::Notify;
 
-use crate::groups::Layout;
+use crate::groups::{Layout, Rule};
 use crate::id::{Epoch, GenesisId, GroupId, NodeId};
 use crate::runtime::mail::code::Code;
+use plimsoll_core::internal::groups::with_late_rules;
 
 /// The members of a group, and their epoch.
 type Members = (Epoch, Arc<[NodeId]>);
@@ -22,7 +23,7 @@ pub(crate) struct Common {
     /// Whether a node of that cluster was last found to belong to another one.
     pub(crate) is_replaced: AtomicBool,
     /// The groups of that cluster, if it has any. They are known before any call reaches it.
-    pub(super) layout: OnceLock<Option<Layout>>,
+    pub(super) layout: OnceLock<Option<Layouts>>,
     /// The members of each group, in the latest epoch that a node has reported.
     members: RwLock<BTreeMap<GroupId, Members>>,
     /// The thunks of a client's handle. Nodes that ask each other have none here.
@@ -31,6 +32,23 @@ pub(crate) struct Common {
     pub(super) calls: AtomicUsize,
     /// Tells that there are calls after a time without any, or that the cluster is known.
     pub(super) changed: Notify,
+}
+
+/// A layout, and the one with further late rules. Callers borrow them, so none is dropped.
+pub(super) struct Layouts {
+    layout: Arc<Layout>,
+    next: OnceLock<Box<Layouts>>,
+}
+
+impl Layouts {
+    fn new(layout: Arc<Layout>) -> Self {
+        let next = OnceLock::new();
+        Self { layout, next }
+    }
+
+    fn last(&self) -> &Self {
+        self.next.get().map_or(self, |next| next.last())
+    }
 }
 
 impl Common {
@@ -42,7 +60,7 @@ impl Common {
     }
 
     pub(crate) fn layout(&self) -> Option<&Layout> {
-        self.layout.get()?.as_ref()
+        Some(&self.layout.get()?.as_ref()?.last().layout)
     }
 
     /// Whether a node has said if there are groups.
@@ -51,12 +69,25 @@ impl Common {
     }
 
     pub(super) fn on_layout(&self, layout: Option<Layout>) {
-        if let (Some(code), Some(layout)) = (&self.code, &layout) {
-            code.on_groups(&Arc::new(layout.clone()));
-        }
-        if let Some(layout) = self.layout.get_or_init(|| layout) {
+        let first = self.layout.get_or_init(|| {
+            let layout = Arc::new(layout?);
+            self.code.iter().for_each(|code| code.on_groups(&layout));
+            Some(Layouts::new(layout))
+        });
+        if let Some(Layouts { layout, .. }) = first {
             let first = |group| (group, Epoch::FIRST, layout.members(group));
             self.on_members(layout.map().all().iter().map(first));
+        }
+    }
+
+    pub(super) fn on_late_rules(&self, rules: &[Rule]) {
+        let Some(Some(known)) = self.layout.get() else { return };
+        let last = known.last();
+        if let Some(layout) = with_late_rules(&last.layout, rules) {
+            last.next.get_or_init(|| {
+                self.code.iter().for_each(|code| code.on_groups(&layout));
+                Box::new(Layouts::new(layout))
+            });
         }
     }
 

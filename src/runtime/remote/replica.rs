@@ -297,6 +297,12 @@ impl Remote {
         if lacks_layout {
             self.common
                 .on_layout(layout.ok_or_else(|| unreachable("it did not report its groups".to_owned()))?);
+            if self.common.layout().is_some()
+                && let Ok(answer) = connection.request(encode(&Request::LateRules)).await
+                && let Ok(Response::LateRules(rules)) = decode(&answer)
+            {
+                self.common.on_late_rules(&rules);
+            }
         }
         self.connection.lock().await.was_there = true;
         self.typing.reset();
@@ -505,7 +511,8 @@ impl Remote {
                 | Response::Written(_)
                 | Response::Uptime(_)
                 | Response::LongRuns(_)
-                | Response::Figures(_),
+                | Response::Figures(_)
+                | Response::LateRules(_),
             )
             | Err(NoResponse::Unknown) => None,
         }
@@ -610,13 +617,16 @@ impl Remote {
         }
     }
 
-    /// Asks the node where the groups are now, if there are any.
+    /// Asks the node where the groups and their keys are now, if there are any.
     pub(crate) async fn follow_groups(&self) {
         if self.common.layout().is_some()
             && let Ok(Response::Groups(loads)) = self.request(&Request::Groups).await
         {
             let told = loads.iter().map(|load| (load.group, load.epoch, &load.members[..]));
             self.common.on_members(told);
+            if let Ok(Response::LateRules(rules)) = self.request(&Request::LateRules).await {
+                self.common.on_late_rules(&rules);
+            }
         }
     }
 }

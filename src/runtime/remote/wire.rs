@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use crate::encoding::{Decode, Encode};
-use crate::groups::Layout;
+use crate::groups::{Layout, Rule};
 
 use super::directory::Directory;
 use crate::client;
@@ -104,6 +104,10 @@ pub(crate) enum Request {
         /// Whether the node may [omit entries](plimsoll_core::internal::reads::omit_entries).
         omits_entries: bool,
     },
+    /// Asks which rules the map of the groups has got since its first layout.
+    LateRules,
+    /// Adds to these.
+    Place(Vec<Rule>),
 }
 
 /// Those keys, and the active build.
@@ -141,6 +145,7 @@ impl Request {
                 | Self::Health
                 | Self::Process
                 | Self::Layout
+                | Self::LateRules
                 | Self::Builds
                 | Self::Healing
                 | Self::Testimony
@@ -182,6 +187,7 @@ impl Request {
             Call::Health => Self::Health,
             Call::Groups => Self::Groups,
             Call::Resume(groups) => Self::Resume(groups),
+            Call::Place(rules) => Self::Place(rules),
             Call::Resign => return None,
         };
         Some((request, None))
@@ -248,6 +254,7 @@ pub(crate) enum Response {
     Figures(Vec<Figures>),
     /// A result, and what the node has testified before it read.
     Testified(Testimony, Found),
+    LateRules(Vec<Rule>),
 }
 
 /// The result of a read or a dry run.

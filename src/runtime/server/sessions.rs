@@ -38,6 +38,7 @@ use crate::transaction::{ThunkId, Transaction};
 use plimsoll_core::internal::arguments::Ignored;
 use plimsoll_core::internal::builds::{Active, Called};
 use plimsoll_core::internal::engine::Call;
+use plimsoll_core::internal::groups::late_rules;
 use plimsoll_core::internal::reads::{Interest, Poll, is_query, query_call, query_id};
 use plimsoll_core::internal::restores::{Marking, marking, may_restore};
 use testified::Testified;
@@ -621,6 +622,12 @@ impl Session {
             }
             Request::Genesis => Response::Genesis(genesis.id, genesis.first.members.clone()).into(),
             Request::Layout => Response::Layout(served.layout.get().cloned()).into(),
+            Request::LateRules => Response::LateRules(late_rules(&served.code.current())).into(),
+            Request::Place(rules) => {
+                let (role, name) = (caller.role(), caller.name());
+                tracing::info!(target: ADMINISTRATION, %role, name, ?rules, "adding rules of placement");
+                answered(calls.send(Call::Place(rules))).await
+            }
             Request::Resume(groups) => {
                 let (role, name) = (caller.role(), caller.name());
                 tracing::info!(target: ADMINISTRATION, %role, name, ?groups, "resuming groups");

@@ -232,6 +232,7 @@ impl<T: Transport> Replica<T> {
                 Effect::Ask(question) => drop(self.questions.send(Some(question))),
                 Effect::Try(question) => self.trials.ask(question),
                 Effect::Flush(flush) => drop(self.flushes.send(flush)),
+                Effect::Remapped(layout) => self.code.on_groups(&layout),
                 Effect::Halt(why) => {
                     tracing::error!(node = %self.engine.node().id(), why, "stopping the replica because a component failed");
                     self.has_halted = true;

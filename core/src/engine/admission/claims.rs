@@ -9,7 +9,7 @@ use super::fetching::Fetching;
 use super::homes::is_by_id;
 use crate::engine::call::Answer;
 use crate::engine::context::Context;
-use crate::groups::{Claim, Claims, Lesson};
+use crate::groups::{Claim, Claims, Layout, Lesson};
 use crate::id::RequestId;
 use crate::key::Key;
 use crate::names::tracing;
@@ -31,7 +31,7 @@ const LOCAL_RUNS_MIN: u32 = 8;
 
 #[derive(Debug, Default)]
 pub(crate) struct Claiming {
-    calls: BTreeMap<RequestId, ClaimedCall>,
+    calls: BTreeMap<RequestId, Box<ClaimedCall>>,
     /// The calls that are ready for their next dry run or record.
     due: VecDeque<RequestId>,
     history: BTreeMap<ThunkId, MissHistory>,
@@ -80,14 +80,16 @@ fn is_open_everywhere(call: &Submitted<'_>) -> bool {
     call.kind == Kind::Switch || call.is_open() && call.long().is_none_or(|one| one.group().is_none())
 }
 
-/// Warns of tables whose partitions the cluster's map does not know.
+/// Warns of tables whose partitions the map does not know, if it can get no late rules.
 pub(crate) fn check_partitions(cx: &Context) {
+    let layout = cx.host.layout();
     let partitioned = cx.registry.tables().filter(|table| table.partition.is_some());
-    for table in partitioned.filter(|_| cx.host.is_divided) {
-        if !cx.host.layout().map().has_partitions(&range_of(table.name())) {
+    for table in partitioned.filter(|_| cx.host.is_divided && layout.seating().is_none()) {
+        if !layout.map().has_partitions(&range_of(table.name())) {
             tracing::warn!(
                 table = table.name(),
-                "this table is not stored by partition, because the database was created without that rule; restore a backup into a new database to apply it"
+                "this table is not stored by partition, because the database was created without that rule; \
+                 `plimsoll rebuild --groups` applies it"
             );
         }
     }
@@ -122,7 +124,10 @@ impl Claiming {
                 misses: 0,
                 missed: None,
             };
-            assert!(self.calls.insert(request, call).is_none(), "{request:?} is new");
+            assert!(
+                self.calls.insert(request, Box::new(call)).is_none(),
+                "{request:?} is new"
+            );
             self.due.push_back(request);
             return None;
         }
@@ -136,10 +141,15 @@ impl Claiming {
             if is_by_id(cx, transaction.id) == Some(true) {
                 layout.mark_home(&mut transaction);
                 chain = self.contention.runner(cx, &transaction.footprint);
+            } else {
+                layout.keep_home(&mut transaction, Layout::mark_runner);
             }
             if !chain.is_some_and(|runner| layout.mark_chain(&mut transaction, runner)) {
                 layout.mark_runner(&mut transaction);
             }
+        } else {
+            let mark = |layout: &Layout, transaction: &mut Transaction| _ = layout.mark(transaction);
+            cx.host.layout().keep_home(&mut transaction, mark);
         }
         Some(transaction)
     }

@@ -19,6 +19,7 @@ use crate::key::Value;
 use crate::limits::JOBS_IN_ROUND_MAX;
 use crate::names::tracing;
 use crate::protocol::{Refusal, Reply};
+use crate::record::marks;
 use crate::record::stamp;
 use crate::table::deletion::DeleteLater;
 use crate::thunk::job::{BACKDATED, Failure, Job, MAINTENANCE_PREFIX, Run};
@@ -277,10 +278,15 @@ impl Jobs {
     /// Returns whether the throttle has held back a batch of maintenance.
     fn submit_agenda(&mut self, cx: &Context, time_ms: u64, now: Monotonic) -> bool {
         let Agenda { runs, errors, expired } = std::mem::take(&mut self.agenda);
-        for (keys, upto) in expired {
+        for (group, (keys, upto)) in expired {
             let id = id_from_seed(upto.as_bytes(), time_ms);
             let arguments = arguments(&Collect { keys, upto }).expect("an agenda is bounded");
-            self.submit_builtin(admit(&cx.registry, id, ThunkId::of::<Collect>(), arguments), now);
+            let mut admitted = admit(&cx.registry, id, ThunkId::of::<Collect>(), arguments);
+            // L-5: the queue may name deleted keys that have another owner by now.
+            if let (Ok(Transaction { footprint, .. }), true) = (&mut admitted, cx.host.is_divided) {
+                *footprint = std::mem::take(footprint).read(marks::Mark::Home(group).key());
+            }
+            self.submit_builtin(admitted, now);
         }
         let mut is_throttled = false;
         let batches = runs

@@ -74,8 +74,12 @@ impl<C: Caller> GroupInquiries<C> {
                 Inquiry::Status(id) => Question::Status { id, caller },
             }));
         }
-        let map = cx.host.layout().map();
+        let (layout, map) = (cx.host.layout(), cx.host.layout().map());
         let groups = match &inquiry {
+            // Its keys may have had other owners.
+            Inquiry::Changes(query) if layout.next_change_above(query.after.timestamp.hlc.prev()).is_some() => {
+                map.all()
+            }
             Inquiry::Changes(query) if !query.range.of_users().is_empty() => {
                 caller.sifted_groups(map).unwrap_or_else(|| map.owners(&query.range))
             }
@@ -97,6 +101,11 @@ impl<C: Caller> GroupInquiries<C> {
 
     pub(crate) fn wake_at(&self) -> Monotonic {
         self.wake_at
+    }
+
+    /// Lets every watch that waits ask all groups, because its keys may have other owners now.
+    pub(crate) fn on_remapped(&mut self, all: GroupSet) {
+        self.calls.values_mut().for_each(|call| call.groups = all);
     }
 
     fn begin_round(&mut self, call: Pending<C>) {

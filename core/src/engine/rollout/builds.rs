@@ -15,6 +15,8 @@ use crate::codec::plain_value;
 use crate::engine::context::Context;
 use crate::engine::messages::Effect;
 use crate::engine::peer::PeerMessage;
+use crate::groups::Rule;
+use crate::groups::implied::lacking_rules;
 use crate::id::NodeId;
 use crate::maps::IntoMap;
 use crate::names::tracing;
@@ -66,6 +68,7 @@ pub(crate) struct Builds {
     /// When to submit the switch to this build; `None` unless one is due.
     switch_at: Option<Monotonic>,
     is_switching: bool,
+    rules: Rules,
     /// Why the last switch to this build was refused.
     refusal: Option<String>,
     /// When this node last had others issue its calls.
@@ -74,6 +77,23 @@ pub(crate) struct Builds {
     pub(super) takeover: Takeover,
     /// The copy of the rollout that other threads read.
     pub(crate) shown: Arc<Mutex<Rollout>>,
+}
+
+/// How far the late rules for the tables of a switch have come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Rules {
+    #[default]
+    Untried,
+    UnderWay,
+    Tried,
+}
+
+/// What a node does next to make its build the active one.
+#[derive(Debug)]
+pub(crate) enum SwitchStep {
+    /// Add these sets of rules, before anything is written in their ranges.
+    Place(Vec<Vec<Rule>>),
+    Submit(Transaction),
 }
 
 impl Builds {
@@ -176,6 +196,27 @@ impl Builds {
         (self.is_switching, self.switch_at) = (false, Some(now.plus(pause)));
     }
 
+    /// Takes the reply to this node's late rules. The switch goes on whatever it is.
+    pub(crate) fn on_placed(&mut self, reply: &Reply) {
+        assert_eq!(
+            self.rules,
+            Rules::UnderWay,
+            "only rules that were proposed are answered"
+        );
+        let why = match reply {
+            Reply::Refused(refusal) => Some(refusal.to_string()),
+            Reply::Unknown(_) => Some("the cluster did not decide in time".to_owned()),
+            _ => None,
+        };
+        if let Some(why) = why {
+            tracing::warn!(
+                why,
+                "a table or index is not stored by partition, so its transactions span groups"
+            );
+        }
+        (self.rules, self.look_at) = (Rules::Tried, Monotonic(0));
+    }
+
     /// Notes a step of the engine, and returns whether it is time for the periodic work.
     pub(super) fn on_step(&mut self, cx: &Context, now: Monotonic) -> bool {
         if !cx.root.membership().is_coordinator(cx.id()) {
@@ -198,10 +239,13 @@ impl Builds {
         }
     }
 
-    /// The switch to `own`, if it is this node's turn to submit one.
-    pub(super) fn next_switch(&mut self, cx: &Context, own: Build, now: Now) -> Option<Transaction> {
+    /// The next step of the switch to `own`, if it is this node's turn.
+    pub(super) fn next_switch(&mut self, cx: &Context, own: Build, now: Now) -> Option<SwitchStep> {
+        if self.rules == Rules::UnderWay {
+            return None;
+        }
         if !should_take_over(cx, &self.takeover, own, now.monotonic) {
-            self.switch_at = None;
+            (self.switch_at, self.rules) = (None, Rules::Untried);
             return None;
         }
         let peers = cx.running(own, &cx.root.membership().members, now.monotonic);
@@ -216,6 +260,14 @@ impl Builds {
         if self.is_switching || now.monotonic < due_at || !may_switch(cx, now.monotonic) {
             return None;
         }
+        let layout = cx.host.layout();
+        if self.rules == Rules::Untried && layout.seating().is_some() && cx.level() >= Level::LATE_RULES {
+            let sets = lacking_rules(&cx.registry, layout.map());
+            if !sets.is_empty() {
+                self.rules = Rules::UnderWay;
+                return Some(SwitchStep::Place(sets));
+            }
+        }
         self.is_switching = true;
         let seed = [cx.id().number().into(), now.wall.0, own.bits()].map(u64::to_le_bytes);
         let mut active = Active {
@@ -229,12 +281,12 @@ impl Builds {
             let all = cx.registry.ids();
             active.list_tables(all.filter(|thunk| thunk.name.starts_with(MAINTENANCE_PREFIX)));
         }
-        Some(Transaction {
+        Some(SwitchStep::Submit(Transaction {
             id: cx.own_id(seed.as_flattened(), now),
             thunk: build::switch(),
             arguments: plain_value(&active),
             footprint: Footprint::new().write(Active::key()),
-        })
+        }))
     }
 
     /// Tells the live members that have not applied the last switch of it.

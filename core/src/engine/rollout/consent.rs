@@ -87,7 +87,7 @@ fn trust_of(cx: &Context, voiding: Voiding) -> Option<Trust<'_>> {
 fn runs_here(cx: &Context, at: Timestamp) -> bool {
     cx.owners().any(|(group, node)| {
         node.transaction_at(at)
-            .is_some_and(|one| cx.registry.foreign(one).is_none() && cx.runs_in(group, one))
+            .is_some_and(|one| cx.registry.foreign(one).is_none() && cx.runs_in(group, at, one))
     })
 }
 

@@ -24,8 +24,7 @@ use crate::protocol::node::Standing;
 use crate::protocol::{Change, ChangeError};
 use crate::thunk::Level;
 use crate::time::{Hlc, Monotonic, Now, Timestamp};
-use crate::transaction::Transaction;
-use builds::{Builds, LOOK_EVERY};
+use builds::{Builds, LOOK_EVERY, SwitchStep};
 use fitness::{Fitness, Own};
 use following::Following;
 use handover::Handover;
@@ -52,7 +51,7 @@ pub(crate) struct Deploys<C> {
 /// What the deploys ask of the cluster.
 #[derive(Debug)]
 pub(crate) struct Proposals {
-    pub(crate) switch: Option<Transaction>,
+    pub(crate) switch: Option<SwitchStep>,
     /// A voiding, or the skip of a poison call.
     pub(crate) voiding: Option<Change>,
 }

@@ -83,7 +83,7 @@ fn own_stops(cx: &Context) -> impl Iterator<Item = (GroupId, (Timestamp, Build))
     cx.owners().filter(|_| names_trust(cx)).filter_map(|(group, node)| {
         let at = node.stands_before()?.at;
         let header = Header::of(node.transaction_at(at)?);
-        let is_call = header.call.is_of_program() && cx.runs_in(group, header.transaction);
+        let is_call = header.call.is_of_program() && cx.runs_in(group, at, header.transaction);
         let is_deadly = is_call && cx.pipeline.notes().has_stopped_at(at);
         Some((group, (at, header.build().filter(|_| is_deadly)?)))
     })

@@ -27,7 +27,8 @@ pub(crate) fn part_of<S: ReplicaState>(
     query: &Query,
     pager: Pager,
 ) -> Option<Result<Values, Unread>> {
-    let (state, map) = (shared.group(group)?, shared.layout()?.map());
+    let (state, layout) = (shared.group(group)?, shared.pipeline().layout_at(at)?);
+    let map = layout.map();
     let snapshot = Snapshot::new(&state, at);
     if pager.is_for_client() {
         snapshot.for_client(query);

@@ -231,6 +231,11 @@ impl Pipeline {
         self.line().layout = Some(layout);
     }
 
+    /// A layout with the map of this time; `None` without groups.
+    pub(crate) fn layout_at(&self, time: Hlc) -> Option<Arc<Layout>> {
+        Some(Arc::clone(self.line().layout.as_ref()?.at(time)))
+    }
+
     /// Makes the lane of a replica, unless the engine has handed out a batch for it already.
     pub(crate) fn open(&self, group: GroupId) {
         self.line().lane(group);
@@ -255,7 +260,7 @@ impl Pipeline {
     /// Adds a batch that the engine hands out, so that helpers see it while the worker is held up.
     pub(crate) fn hand_out(&self, group: GroupId, batch: Arc<Batch>, void: &[Timestamp]) {
         let mut line = self.line();
-        line.lane(group).push(batch, void);
+        line.push(group, batch, void);
         line.lane(group).unclaimed += 1;
         self.call(&line);
         self.call_prefetchers(line);
@@ -264,11 +269,11 @@ impl Pipeline {
     /// The worker has received the next batch of a lane.
     pub(crate) fn claim(&self, group: GroupId, batch: &Arc<Batch>, void: &[Timestamp]) {
         let mut line = self.line();
-        let lane = line.lane(group);
-        match lane.unclaimed {
-            0 => lane.push(Arc::clone(batch), void),
-            _ => lane.unclaimed -= 1,
+        match line.lane(group).unclaimed {
+            0 => line.push(group, Arc::clone(batch), void),
+            _ => line.lane(group).unclaimed -= 1,
         }
+        let lane = line.lane(group);
         (lane.claimed, lane.is_due) = (batch.upto, true);
     }
 
@@ -604,6 +609,15 @@ impl Line {
             lane.generation = self.generations;
             lane
         })
+    }
+
+    fn push(&mut self, group: GroupId, batch: Arc<Batch>, void: &[Timestamp]) {
+        let (layout, lane) = (self.layout.clone(), self.lane(group));
+        if let Some((partners, layout)) = lane.partners.as_mut().zip(layout) {
+            partners.follow(&layout, &batch);
+            partners.add(&batch, void);
+        }
+        lane.batches.push_back(batch);
     }
 
     /// The record that holds the worker up: the one at its turn while a helper has it, and then the

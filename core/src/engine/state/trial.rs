@@ -144,7 +144,8 @@ impl Trial {
 
     /// Runs the thunk.
     pub(crate) fn run<S: ReplicaState>(&mut self, code: (NodeId, &Registry), shared: &Shared<S>) {
-        let (trial, map) = (&*self, shared.layout().expect("only groups have trials").map());
+        let layout = shared.pipeline().layout_at(self.advises_at.unwrap_or(self.at));
+        let (trial, map) = (&*self, layout.as_ref().expect("only groups have trials").map());
         let run = Run {
             trial,
             shared,

@@ -304,9 +304,9 @@ impl<S: ReplicaState> Worker<S> {
     /// What is due in these groups.
     fn agenda(&self, time: Hlc, groups: &[GroupId]) -> Agenda {
         let mut all = Agenda::default();
-        for (_, state) in self.states().filter(|(group, _)| groups.contains(group)) {
+        for (group, state) in self.states().filter(|(group, _)| groups.contains(group)) {
             let executor = state.executor();
-            let agenda = Agenda::before(time, state.evaluated(), &executor.view(executor.applied()));
+            let agenda = Agenda::before(time, group, state.evaluated(), &executor.view(executor.applied()));
             // After a failed read, jobs would seem to be missing.
             let Agenda { runs, errors, expired } = executor.unless_failed(agenda).unwrap_or_default();
             all.runs.extend(runs);

@@ -43,7 +43,7 @@ pub fn use_disk_threads<S: ReplicaState + 'static>(
 }
 
 fn prefetch<S: ReplicaState>(root: &Arc<Shared<S>>) {
-    let (pipeline, map) = (root.pipeline(), root.layout().map(|layout| layout.map()));
+    let pipeline = root.pipeline();
     let prefetcher = Arc::new(Prefetcher(Arc::clone(pipeline)));
     let _told = hurry::tell_of_waits(Arc::clone(&prefetcher) as _);
     while let Some((group, (at, record), upto, registry)) = prefetcher.take() {
@@ -53,6 +53,8 @@ fn prefetch<S: ReplicaState>(root: &Arc<Shared<S>>) {
         else {
             continue;
         };
+        let layout = pipeline.layout_at(at.hlc);
+        let map = layout.as_ref().map(|layout| layout.map());
         // This group's state lacks the rows of the others.
         if map.is_some_and(|map| !Route::stays_in(&record.transaction, group, map)) {
             continue;

@@ -212,7 +212,8 @@ impl<S: ReplicaState> Replica<S> {
                 }));
             }
             Task::Dump { partner, boundary } => {
-                let (above, layout) = (boundary.minus(DIGEST_INTERVAL), root.layout().expect("it has partners"));
+                let above = boundary.minus(DIGEST_INTERVAL);
+                let layout = pipeline.layout_at(boundary).expect("it has partners");
                 let mut text =
                     format!("{group} and {partner} computed different results between {above} and {boundary}.\n");
                 let is_shared = |transaction: &Transaction| {

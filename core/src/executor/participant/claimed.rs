@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::views::Whole;
 use crate::codec;
-use crate::groups::{Claim, Contribution, Fetch, Fetches, GroupSet, Mode, Note, Values};
+use crate::groups::{Claim, Contribution, Fetch, Fetches, GroupSet, Location, Mode, Note, Values, is_always_for_all};
 use crate::id::GroupId;
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::{CONTRIBUTION_BYTES_MAX, KEY_BYTES_MAX};
@@ -86,17 +86,17 @@ impl<'a> Claimed<'a> {
             .filter(move |claim| claim.group == group && claim.mode.allows(mode))
     }
 
-    fn is_claimed(&self, key: &Key, mode: Mode) -> bool {
-        let map = self.whole.own.map;
-        let partition = map.partition_of(key);
-        self.claims_in(map.owner(key), mode)
-            .any(|claim| claim.has(key, partition))
+    fn is_claimed(&self, key: &Key, location: Location, mode: Mode) -> bool {
+        self.claims_in(location.owner, mode)
+            .any(|claim| claim.has(key, location.partition))
     }
 
     fn may_write(&self, key: &Key) -> bool {
         let Whole { own, footprint, .. } = &self.whole;
-        (footprint.may_write(key) || self.is_claimed(key, Mode::Blind))
-            && (!own.map.is_for_all(key) || Mark::Everywhere.is_in(footprint))
+        let location = own.map.locate(key);
+        let is_for_all = location.is_shared || is_always_for_all(key);
+        (self.is_claimed(key, location, Mode::Blind) || footprint.may_write(key))
+            && (!is_for_all || Mark::Everywhere.is_in(footprint))
     }
 
     /// The ranges around `key` that may be scanned in `group`.
@@ -268,10 +268,11 @@ impl View for Claimed<'_> {
 
     fn get(&self, key: &Key) -> Option<Versioned> {
         let Whole { own, footprint, .. } = &self.whole;
-        match own.map.owner(key) {
+        let location = own.map.locate(key);
+        match location.owner {
             _ if self.is_abandoned() || key.as_bytes().len() > KEY_BYTES_MAX => None,
-            _ if own.map.is_shared(key) => own.get(&copy_of(own.group, key)),
-            _ if !footprint.may_read(key) && !self.is_claimed(key, Mode::Reads) => {
+            _ if location.is_shared => own.get(&copy_of(own.group, key)),
+            _ if !self.is_claimed(key, location, Mode::Reads) && !footprint.may_read(key) => {
                 (!key.is_system()).then(|| self.miss(key))?
             }
             owner if owner == own.group => own.get(key),

@@ -40,6 +40,7 @@ pub(crate) use views::is_readable;
 /// contributions between groups.
 #[derive(Debug)]
 pub struct Participant {
+    layout: Arc<Layout>,
     partners: Partners,
     schedule: Schedule,
     unplanned: VecDeque<(Timestamp, Arc<Record>)>,
@@ -51,7 +52,8 @@ impl Participant {
     /// A participant without records.
     pub fn new(group: GroupId, layout: Arc<Layout>) -> Self {
         Self {
-            partners: Partners::new(group, layout),
+            partners: Partners::new(group, Arc::clone(&layout)),
+            layout,
             schedule: Schedule::default(),
             unplanned: VecDeque::new(),
             made_bytes: 0,
@@ -67,6 +69,7 @@ impl Participant {
 
     /// Adds the next batch. `void` are its records outside their coordinators' tenures, ascending.
     pub fn add(&mut self, batch: &Batch, void: &[Timestamp]) {
+        self.partners.follow(&self.layout, batch);
         self.partners.add(batch, void);
         self.unplanned.extend(batch.records.iter().cloned());
     }
@@ -192,11 +195,11 @@ impl Participant {
         at: Hlc,
         query: &Query,
     ) -> Option<Result<Values, Unread>> {
-        let (Partners { group, layout, .. }, versions) = (&self.partners, executor.versions());
+        let (group, layout, versions) = (self.partners.group, self.layout.at(at), executor.versions());
         let is_applied = self.first().is_none_or(|first| first.hlc > at);
         (is_applied || self.unplanned.is_empty() && self.schedule.is_settled(query)).then(|| {
             let own = Overlaid(versions, &self.schedule, Timestamp::last_at(at));
-            let shows = |key: &_| layout.map().owner(key) == *group && is_readable(key);
+            let shows = |key: &_| layout.map().owner(key) == group && is_readable(key);
             match at < versions.oldest() {
                 true => Err(Unread::Collected(versions.oldest())),
                 false => Ok(Pager::of_groups(query, Some(at)).part(&own, query, shows)),

@@ -84,6 +84,16 @@ impl Partners {
         }
     }
 
+    /// Goes over to the map that the next batch has in `latest` (L-4).
+    #[inline]
+    pub(crate) fn follow(&mut self, latest: &Arc<Layout>, batch: &Batch) {
+        let layout = latest.at(batch.upto);
+        if layout.late_rules().len() != self.layout.late_rules().len() {
+            assert!(self.slots.is_empty(), "L-4: {} has records of two maps", self.group);
+            self.layout = Arc::clone(layout);
+        }
+    }
+
     /// Adds the next batch. `void` are its records outside their coordinators' tenures, ascending.
     pub(crate) fn add(&mut self, batch: &Batch, void: &[Timestamp]) {
         for (at, record) in &batch.records {

@@ -9,7 +9,7 @@ use crate::id::GroupId;
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::{CONTRIBUTION_BYTES_MAX, ENTRY_BYTES};
 use crate::query::Scan;
-use crate::record::marks::{copies, copy_of, original_of};
+use crate::record::marks::{copies, copy_of, original_bytes};
 use crate::store::{Portion, Versions};
 use crate::thunk::{Level, Order, Reservations, View};
 use crate::time::{Hlc, Timestamp};
@@ -22,7 +22,7 @@ pub(crate) fn is_readable(key: &Key) -> bool {
         || Reservations::is_under(key)
         || Order::is_under(key)
         || Level::is_under(key)
-        || original_of(key).is_some()
+        || original_bytes(key).is_some()
         || Kind::of(key) == Some(Kind::States)
 }
 

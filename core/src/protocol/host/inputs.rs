@@ -125,6 +125,9 @@ impl Step<'_> {
                     });
                 }
                 Message::Host(HostMessage::Group(_)) => return self.root.state.count_stranger(),
+                // It is asked again, and meanwhile the sender passes on its decrees.
+                Message::Host(HostMessage::Found { id, .. } | HostMessage::Inform { id, .. })
+                    if self.may_lack_map(hello.as_ref().map(|hello| hello.epoch), id.at) => {}
                 Message::Host(message) => self.on_message(from, message),
                 message => self.root.state.take_message(
                     &mut self.root.process,
@@ -172,7 +175,7 @@ impl Step<'_> {
             HostMessage::Inquire { group, id, question }
                 if id.front == from && speaks_for(GroupId::ROOT) && holds(group) =>
             {
-                let at = self.host.groups[&group].node.evaluated();
+                let at = self.host.groups[&group].node.evaluated().min(self.host.mapped_upto);
                 let tasks = &mut self.out.tasks;
                 tasks.push((group, Task::Inquired(ReadId { at, ..id }, *question)));
             }

@@ -64,15 +64,25 @@ impl Step<'_> {
             route,
             is_doubtful: false,
             price: None,
+            is_outdated: false,
         };
         self.try_issue(request, Box::new(routed))
     }
 
     fn try_issue(&mut self, request: RequestId, mut routed: Box<Routed>) -> Result<(), Refusal> {
+        if routed.is_outdated {
+            return Err(Refusal::Behind { node: self.root.id() });
+        }
         let (transaction, trusted) = (&routed.record.transaction, &self.host.trusted);
         let runner = (!trusted.are_all()).then(|| self.sole_runner(transaction)).flatten();
         let is_awaited = runner.is_some_and(|runner| trusted.awaited.contains(&runner));
-        let is_open = self.check_route(routed.route, transaction)? && !is_awaited;
+        // A second record would wait for the first one anyway, and then take an exchange between its
+        // groups. Clients that retry behind a backlog could add records as fast as those end.
+        let repeats = self.root.state.front.submissions.has_across_groups(transaction.id);
+        let is_open = self.check_route(routed.route, transaction)?
+            && !is_awaited
+            && !repeats
+            && !self.must_await_rules(&transaction.footprint);
         let Some(hlc) = is_open.then(|| self.stamp(routed.route)).flatten() else {
             let held_back = HeldBack::Routed(request, routed);
             return self.root.state.front.hold_back(held_back, &self.host.profile);
@@ -174,10 +184,18 @@ impl Step<'_> {
             return;
         }
         if let Some(Submission { request, routed }) = self.root.state.front.submissions.take(hlc) {
-            let Routed { route, price, .. } = *routed.expect("another group has evaluated it");
+            let Routed {
+                record, route, price, ..
+            } = *routed.expect("another group has evaluated it");
             issuing.prices.extend(price.map(|price| (settlement.record, price)));
             let traces = &mut self.host.group_mut(route.home).node.state.traces;
             traces.end(node, std::slice::from_ref(&settlement), self.now.monotonic);
+            // Only the first record of an id may be answered as such.
+            if settlement.effective != settlement.record {
+                for repetition in self.root.state.front.take_repetitions(&record.transaction) {
+                    self.reply(repetition, Reply::Settled(settlement.clone()));
+                }
+            }
             self.reply(request, Reply::Settled(settlement));
         } else if let Some((&group, &litter)) = issuing.litter.iter().find(|(_, litter)| litter.issued == hlc) {
             self.forget(group, litter.forgotten);
@@ -277,7 +295,9 @@ impl Step<'_> {
     }
 
     pub(super) fn refuse(&mut self, request: RequestId, refusal: Refusal) {
-        self.reply(request, Reply::Refused(refusal));
+        if !self.host.placing.on_refused(request) {
+            self.reply(request, Reply::Refused(refusal));
+        }
     }
 
     pub(super) fn reply(&mut self, request: RequestId, reply: Reply) {

@@ -20,6 +20,7 @@ mod inputs;
 mod issuing;
 mod limits;
 mod pairs;
+mod placing;
 mod reading;
 mod replicas;
 mod stops;
@@ -50,6 +51,7 @@ use issuing::Issuing;
 use limits::Limits;
 pub(crate) use limits::{Notice, Shortage};
 use pairs::Pairs;
+use placing::Placing;
 use reading::Reading;
 
 /// Gossip grows with the square of the fronts, so each further one makes the tick this much longer.
@@ -63,6 +65,9 @@ pub struct Host {
     first: Arc<Layout>,
     layout: Arc<Layout>,
     followed: Option<Epoch>,
+    /// The first one with all late rules so far. No further rule can hold up to the bound.
+    mapped: Arc<Layout>,
+    mapped_upto: Hlc,
     /// The time constants that the process was given.
     profile: Profile,
     /// Whether the keys are in other groups than the root group.
@@ -74,6 +79,7 @@ pub struct Host {
     exchange: Exchange,
     pairs: Pairs,
     changes: Changes,
+    placing: Placing,
     stopped: stops::Stopped,
     /// Whether a majority of the root group has answered this run.
     is_settled_in: bool,
@@ -170,7 +176,7 @@ impl Host {
             groups,
             ..Self::of_root(config, layout, restart)
         };
-        host.follow_layout(&mut root);
+        host.follow_layout(&mut root, Monotonic(0));
         (host, root)
     }
 
@@ -184,8 +190,11 @@ impl Host {
     fn of_root(config: &NodeConfig, layout: Arc<Layout>, restart: Option<Restart<'_>>) -> Self {
         Self {
             first: Arc::clone(&layout),
+            mapped: Arc::clone(&layout),
+            mapped_upto: layout.seating().map_or(Hlc::MAX, |_| Hlc::ZERO),
             layout,
             followed: None,
+            placing: Placing::default(),
             profile: config.profile.clone(),
             changes: Changes::default(),
             stopped: stops::Stopped::default(),
@@ -298,6 +307,7 @@ impl Host {
         let (front, holds_back) = (&root.state.front, !root.state.front.held_back.is_empty());
         let is_evaluating = |group: &Group| group.node.handed() > Some(group.node.evaluated());
         let is_idle = front.submissions.is_empty() && self.reading.placed.is_empty() && self.changes.is_idle();
+        let is_idle = is_idle && self.placing.is_idle();
         let waits = !is_idle || !self.limits.noticed.is_empty() || self.groups.values().any(is_evaluating);
         let own = [
             waits.then_some(self.look_at),
@@ -337,10 +347,11 @@ impl Host {
         groups.iter().map(|group| self.groups[&group].evaluated()).min()
     }
 
-    /// Whether a replica here serves `group`, and has applied every record up to `at`.
+    /// Whether a replica here serves `group`, and has applied every record up to `at`. A peer's
+    /// snapshot may have taken it beyond the maps that this host knows.
     pub(crate) fn has_applied(&self, group: GroupId, at: Hlc) -> bool {
         let node = &self.groups[&group].node;
-        node.is_member() && node.readable() >= Some(at)
+        node.is_member() && node.readable() >= Some(at) && at <= self.mapped_upto
     }
 
     /// Whether a replica here serves `group`, and has been handed every record up to `at`.
@@ -479,6 +490,7 @@ impl Step<'_> {
             self.look_at_reads();
             self.look_at_pairs();
             self.look_at_changes();
+            self.look_at_placing();
             self.look_at_learners();
             self.look_at_stops();
             self.look_at_limits();
@@ -511,8 +523,9 @@ impl Step<'_> {
         self.on_time();
         let state = &mut self.root.state;
         state.proceed(&mut self.root.process, self.now, &mut self.host.of_root);
-        self.host.follow_layout(self.root);
+        self.host.follow_layout(self.root, self.now.monotonic);
         let peers = self.root.lead(self.now);
+        self.host.mapped_upto = self.host.mapped_upto.max(self.root.watermark());
         self.end_groups(&peers);
         self.tend_replicas();
         self.root.state.replica.stops.all = self.host.stops(self.root);
@@ -549,6 +562,11 @@ impl Step<'_> {
             self.root.limit_of_groups()
         };
         for group in self.host.groups.values_mut() {
+            // A replica has records of one map at a time, because their dependencies follow from it.
+            let change = layout.next_change_above(group.node.evaluated());
+            let limit = change
+                .filter(|_| group.holds())
+                .map_or(limit, |change| change.min(limit));
             let has_skip = group.node.follow_skips(self.root);
             if !has_skip && !group.is_stepping && now < group.wake_at && !group.node.is_moved_by(limit, peers, now) {
                 continue;

@@ -5,13 +5,14 @@
 //! each group, which answers as soon as no record that waits may write what is read.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::super::message::{HostMessage, ReadId};
 use super::super::{Effect, Input, Query, ReadMode, Refusal};
 use super::tasks::{Gathered, Task};
 use super::{Host, Step};
 use crate::codec;
-use crate::groups::{GroupSet, Unread, Values};
+use crate::groups::{GroupSet, Layout, Unread, Values};
 use crate::id::{GroupId, NodeId, RequestId};
 use crate::key::Value;
 use crate::limits::{CONTRIBUTION_BYTES_MAX, READS_WAITING_MAX, VERSION_RETENTION};
@@ -74,16 +75,29 @@ impl Reading {
     pub(super) fn on_gone(&mut self, group: GroupId) {
         self.asked.remove(&group);
     }
+
+    /// Drops the read of a request without an answer.
+    pub(super) fn forget(&mut self, request: RequestId) {
+        self.placed.retain(|(_, other), _| *other != request);
+    }
+
+    /// Lets all reads begin again, because a new map may give them other groups.
+    pub(super) fn route_anew(&mut self, layout: &Arc<Layout>, now: Monotonic) {
+        for ((at, _), read) in &mut self.placed {
+            read.groups = layout.at(*at).map().read_by(&read.query);
+            (read.values, read.due_at) = (Values::default(), now);
+        }
+    }
 }
 
 impl Host {
     /// The groups that a read waits for. A caller that asks only for the snapshot may then read any
     /// key at it. Groups elsewhere are not waited for, or a dead one would keep clients from
     /// connecting.
-    fn read_by(&self, query: &Query) -> GroupSet {
+    fn read_by(&self, query: &Query, at: Hlc) -> GroupSet {
         match query.parts() == 0 && self.layout.is_uniform() {
             true => self.layout.map().all(),
-            false => self.layout.map().read_by(query),
+            false => self.layout.at(at).map().read_by(query),
         }
     }
 
@@ -119,7 +133,7 @@ impl Step<'_> {
             });
         }
         let is_up = |group: &_| self.host.is_available(*group, self.root, now.monotonic);
-        let groups = self.host.read_by(&query);
+        let groups = self.host.read_by(&query, Hlc::MAX);
         let bounding = match groups.is_empty() {
             true => layout.map().all().iter().filter(is_up).collect(),
             false => groups,
@@ -171,7 +185,7 @@ impl Step<'_> {
     /// Goes on with a read whose snapshot is chosen.
     pub(super) fn on_placed(&mut self, (at, request): (Hlc, RequestId), query: Query, is_for_dry_run: bool) {
         let mut read = Read {
-            groups: self.host.read_by(&query),
+            groups: self.host.read_by(&query, at),
             query,
             values: Values::default(),
             since: self.now.monotonic,
@@ -312,6 +326,7 @@ impl Step<'_> {
         }
         match found.map(|found| found.and(std::mem::take(&mut read.values))) {
             Ok(values) if !read.groups.is_empty() => drop(placed.insert((at, request), Read { values, ..read })),
+            values if self.host.placing.is_reading(request) => self.host.placing.on_found(values),
             values => self.out.gathered.push(read.gathered((at, request), values)),
         }
     }
@@ -330,7 +345,7 @@ impl Step<'_> {
     pub(super) fn release_reads(&mut self) {
         let (groups, reading) = (&self.host.groups, &mut self.host.reading);
         for (group, asked) in &mut reading.asked {
-            let handed = groups[group].node.handed();
+            let handed = groups[group].node.handed().min(Some(self.host.mapped_upto));
             while let Some(first) = asked.first_entry().filter(|first| Some(first.key().at) <= handed) {
                 self.out.tasks.push((*group, first.remove()));
             }

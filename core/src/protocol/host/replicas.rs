@@ -14,15 +14,18 @@ use super::{Host, Step, first_membership, tick_of};
 use crate::groups::GroupBug;
 use crate::id::GroupId;
 use crate::names::tracing;
-use crate::time::Hlc;
+use crate::time::{Hlc, Monotonic};
 
 impl Host {
     /// Takes over what the decrees and the rows of the groups say of their members.
-    pub(super) fn follow_layout(&mut self, root: &mut Node) {
+    pub(super) fn follow_layout(&mut self, root: &mut Node, now: Monotonic) {
         let Some(seating) = root.membership().placement.seating().cloned() else {
             return;
         };
         let mut has_changed = self.followed.replace(root.membership().epoch) != Some(root.membership().epoch);
+        if seating.late().placed.len() > self.mapped.late_rules().len() {
+            self.follow_rules(root, now);
+        }
         for group in self.groups.values_mut() {
             has_changed |= group.follow_members(self.first.members(group.id));
         }
@@ -38,7 +41,7 @@ impl Host {
                 .members[..]
         };
         let leavers = self.groups.values().filter_map(|group| group.leaver());
-        let layout = Arc::new(self.first.changed(&seating, members, leavers));
+        let layout = Arc::new(self.mapped.changed(&seating, members, leavers));
         let tick = tick_of(&self.profile, &layout);
         root.set_peers(layout.nodes());
         root.set_tick(tick);

@@ -41,7 +41,7 @@ impl Host {
 
     fn evaluators_of(&self, at: Timestamp) -> Option<GroupSet> {
         match self.nodes().find_map(|(_, node)| node.transaction_at(at)) {
-            Some(transaction) => Some(Route::runners(transaction, self.layout.map())),
+            Some(transaction) => Some(Route::runners(transaction, self.layout.at(at.hlc).map())),
             None => self.stopped.0.get(&at).map(|(evaluators, _)| *evaluators),
         }
     }

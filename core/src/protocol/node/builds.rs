@@ -104,13 +104,9 @@ impl Node {
 
     /// The nodes that any decree of this root group has seated in a group, some of them repeatedly.
     pub(crate) fn ever_seated(&self, group: GroupId) -> impl Iterator<Item = NodeId> {
-        let seatings = self
-            .state
-            .epochs
-            .decrees
-            .iter()
-            .filter_map(|decree| decree.placement.seating());
-        seatings.flat_map(move |seating| seating.wanted(group)).copied()
+        self.seatings()
+            .flat_map(move |(_, seating)| seating.wanted(group))
+            .copied()
     }
 
     /// The records of all coordinators with exactly this time.

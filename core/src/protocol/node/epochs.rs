@@ -299,7 +299,7 @@ impl GroupState {
             ),
         };
         let (aim, answer) = match progress {
-            Progress::Wait => (None, None),
+            Progress::Wait => (self.aim_of_wish().filter(|_| is_complete), None),
             Progress::Propose(members, placement) => {
                 let aim = Aim {
                     members,

@@ -75,6 +75,30 @@ impl Front {
         }
     }
 
+    /// Removes the requests that are held back and only repeat this transaction.
+    pub(crate) fn take_repetitions(&mut self, of: &Transaction) -> Vec<RequestId> {
+        let mut requests = Vec::new();
+        self.held_back.retain(|held_back| {
+            let HeldBack::Routed(request, routed) = held_back else {
+                return true;
+            };
+            let other = &routed.record.transaction;
+            let is_same = (other.id, &other.thunk, &other.arguments) == (of.id, &of.thunk, &of.arguments);
+            requests.extend(is_same.then_some(*request));
+            !is_same
+        });
+        requests
+    }
+
+    /// The transactions in other groups, whether they are issued or held back.
+    pub(crate) fn all_routed(&mut self) -> impl Iterator<Item = &mut Routed> {
+        let held_back = self.held_back.iter_mut().filter_map(|held_back| match held_back {
+            HeldBack::Routed(_, routed) => Some(&mut **routed),
+            HeldBack::Transaction { .. } | HeldBack::Strict { .. } => None,
+        });
+        self.submissions.routed(Hlc::ZERO..=Hlc::MAX).chain(held_back)
+    }
+
     /// Answers the callers of `own` whose transactions the root group has evaluated.
     pub(super) fn answer(&mut self, own: NodeId, settlements: Vec<Settlement>, effects: &mut Vec<Effect>) {
         let forwarded = self.forwarding.on_evaluated(&settlements).into_iter();

@@ -13,6 +13,7 @@ use super::super::reconfiguration::NEARLY;
 use super::super::{LogEntry, Recovered};
 use super::succession::Aim;
 use super::{Agreement, GroupState, Node, Process};
+use crate::groups::Seating;
 use crate::id::{Epoch, NodeId};
 use crate::lattice::Row;
 use crate::limits::CONTRIBUTIONS_KEPT_FOR;
@@ -43,6 +44,8 @@ pub(super) struct Moves {
     called: Option<Epoch>,
     /// Whether a snapshot is to end the quarantine.
     is_rebuilding: bool,
+    /// In the root group: the placement with which the host wants this epoch to end.
+    wished: Option<(Epoch, Placement)>,
 }
 
 /// What a learner has last said of itself.
@@ -60,6 +63,16 @@ impl Node {
         let is_learner = |node: &NodeId| plan.replacements.iter().any(|(joins, _)| joins == node);
         moves.learners.retain(|node, _| is_learner(node));
         moves.plan = Some(plan);
+    }
+
+    /// Lets the root group end its present epoch with this placement, or withdraws that wish.
+    pub(crate) fn wish_for(&mut self, placement: Option<Placement>) {
+        self.state.epochs.moves.wished = placement.map(|placement| (self.membership().epoch, placement));
+    }
+
+    /// The start and the seating of each epoch of the root group after the first.
+    pub(crate) fn seatings(&self) -> impl Iterator<Item = (Hlc, &Seating)> {
+        self.state.epochs.decrees.iter().filter_map(Decree::seating)
     }
 
     /// Starts the node again with nothing but its decrees, and with or without a replica. As after
@@ -135,6 +148,17 @@ impl GroupState {
             self.epochs.moves.called = Some(decree.epoch);
         }
         must_wait
+    }
+
+    /// What the next epoch of the root group should bring for the host; `None` if nothing.
+    pub(super) fn aim_of_wish(&self) -> Option<Aim> {
+        let (epoch, placement) = self.epochs.moves.wished.as_ref()?;
+        (*epoch == self.membership().epoch).then(|| Aim {
+            members: self.membership().members.clone(),
+            placement: placement.clone(),
+            skip: None,
+            unasked: Vec::new(),
+        })
     }
 
     /// What the next epoch should bring for the plan; `None` if nothing now.

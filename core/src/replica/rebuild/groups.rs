@@ -17,6 +17,7 @@ use crate::handoff::Batch;
 use crate::id::GroupId;
 use crate::maps::IntoMap;
 use crate::protocol::Recovered;
+use crate::protocol::decree::Decree;
 use crate::quorum::majority;
 use crate::replica::{DiskState, ReplicaState};
 use crate::thunk::build::Active;
@@ -113,6 +114,8 @@ pub(super) fn gather(
         root.finish(run)?;
         flush(&mut root, 0)?;
     }
+    let tenures = sources.log(GroupId::ROOT);
+    let layout = layout.after(tenures.decrees().filter_map(Decree::seating));
     let open = |id| Ok((id, Group::open(sources, (id, &layout), workspace, program.registry)?));
     let mut groups = layout
         .map()
@@ -127,7 +130,7 @@ pub(super) fn gather(
         program,
         lowest,
     )?;
-    let (mut records, tenures) = (BTreeMap::<_, (_, GroupSet)>::new(), sources.log(GroupId::ROOT));
+    let mut records = BTreeMap::<_, (_, GroupSet)>::new();
     for (id, group) in &groups {
         for (at, record) in group.log.records(GroupId::ROOT) {
             if at.hlc > lowest && !is_cut_off(&tenures, at) && Forget::of(&record.transaction).is_none() {
@@ -148,7 +151,7 @@ pub(super) fn gather(
     };
     let (mut last, bytes) = (lowest, FLUSH_BYTES / groups.len() as u64);
     for (at, (record, holders)) in records {
-        let route = Route::of(&record.transaction, layout.map());
+        let route = Route::of(&record.transaction, layout.at(at.hlc).map());
         if cut.as_ref().is_none_or(|cut| at.hlc <= cut.after) {
             if at.hlc > last {
                 groups

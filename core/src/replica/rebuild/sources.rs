@@ -149,6 +149,17 @@ impl Sources {
         highest.unwrap_or(Hlc::MAX)
     }
 
+    /// The first layout of a cluster that goes on with these sources' rows, from one with their first
+    /// map. It keeps that map beside the late rules, because homes by key follow it (L-5).
+    pub fn with_late_rules(&self, layout: Layout) -> Layout {
+        let (log, first) = (self.log(GroupId::ROOT), self.kept().layout.as_ref());
+        let last = log.decrees().filter_map(|decree| decree.placement.seating()).last();
+        let seating = last.or(first.and_then(Layout::seating));
+        let rules = seating.map(|seating| seating.late().placed.clone());
+        let begun = layout.beginning_with(rules.unwrap_or_default());
+        begun.expect("the rules have held among as many groups")
+    }
+
     /// What the logs of all sources have of a group.
     pub(super) fn log(&self, group: GroupId) -> Recovered {
         Recovered::merged(self.0.iter().map(|source| &source.recovered), group)

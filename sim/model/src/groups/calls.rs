@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use plimsoll_core::client;
 use plimsoll_core::executor::{ChangesQuery, Place};
+use plimsoll_core::groups::Rule;
 use plimsoll_core::id::TransactionId;
 use plimsoll_core::key::{Direction, Key, KeyRange, Value};
 use plimsoll_core::query::{Query, ReadMode, Scan};
-use plimsoll_core::thunk::{Evaluation, Registry, Thunk};
+use plimsoll_core::thunk::{Delete, Evaluation, Registry, Thunk};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Abort, Footprint, ThunkId, Transaction};
 use serde::{Deserialize, Serialize};
@@ -25,6 +26,7 @@ pub(super) enum Request {
     DryRun(Transaction),
     Changes(ChangesQuery),
     Status(TransactionId),
+    Place(Rule),
 }
 
 /// Mixes its id with all that it may read. The result is its output, and decides what it writes.
@@ -134,9 +136,20 @@ impl Request {
         Self::of(&Mix { reads, scan, writes }, registry, id)
     }
 
-    fn of(mix: &Mix, registry: &Registry, id: TransactionId) -> Self {
-        let arguments = client::arguments(mix).expect("they are small");
-        Self::Submit(client::admit(registry, id, ThunkId::of::<Mix>(), arguments).expect("the thunk is registered"))
+    /// A transaction that leaves a key without a row, so that it can get another owner.
+    pub(super) fn delete(key: u8, registry: &Registry, id: TransactionId) -> Self {
+        let keys = vec![Key::new([key])];
+        Self::of(&Delete { keys }, registry, id)
+    }
+
+    /// Whether it may write this key.
+    pub(super) fn writes(&self, key: u8) -> bool {
+        matches!(self, Self::Submit(transaction) if transaction.footprint.may_write(&Key::new([key])))
+    }
+
+    fn of<T: Thunk>(thunk: &T, registry: &Registry, id: TransactionId) -> Self {
+        let arguments = client::arguments(thunk).expect("they are small");
+        Self::Submit(client::admit(registry, id, ThunkId::of::<T>(), arguments).expect("the thunk is registered"))
     }
 }
 

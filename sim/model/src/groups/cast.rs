@@ -33,10 +33,11 @@ impl Cast {
         let (layout, edited) = match seed % 32 {
             14 => (overlapping_layout(), 4..5),
             15 => (split_layout(), 3..6),
+            _ if seed % 8 == 5 => (zoned_layout(dice), 0..0),
             _ => (laggard.map_or_else(|| draw_layout(dice), |_| split_layout()), 0..0),
         };
         // Nodes that ask each other agree on the time. Only the others keep their clocks apart.
-        let start = if dice.below(3) < 2 && laggard.is_none() {
+        let start = if dice.below(3) < 2 && laggard.is_none() || layout.seating().is_some() {
             Start::Asking
         } else {
             Start::AtOnce
@@ -84,6 +85,16 @@ fn overlapping_layout() -> Layout {
             .map(Settings::node_id)
             .to_vec()
     })
+}
+
+/// Two or three groups in three zones, as in a cluster of processes. Only these take late rules.
+fn zoned_layout(dice: &mut Dice) -> Layout {
+    let (groups, nodes) = (
+        dice.pick(&[2, 3]),
+        Vec::from_iter((0..dice.pick(&[3, 6, 6])).map(Settings::node_id)),
+    );
+    let dealt = layout(groups, |_| nodes.clone());
+    Layout::zoned(dealt.map().clone(), &nodes, 3).expect("the zones have one size")
 }
 
 /// Two to four groups. One layout in four is uniform.

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use super::questions;
 use plimsoll_core::driver::{Answer, Page};
 use plimsoll_core::executor::{SerialExecutor, SnapshotError};
-use plimsoll_core::groups::{Forget, GroupId, GroupMap, GroupSet, Route};
+use plimsoll_core::groups::{Forget, GroupId, GroupMap, GroupSet, Layout, Route};
 use plimsoll_core::id::{NodeId, TransactionId};
+use plimsoll_core::internal::groups::map_at;
 use plimsoll_core::protocol::{Batch, Query, ReadMode, Reply};
 use plimsoll_core::store::MemoryVersions;
 use plimsoll_core::thunk::Registry;
@@ -118,6 +119,8 @@ impl Journal {
                 Request::Read(..),
                 Answer::Reply(Reply::Refused(_)) | Answer::Rows(Err(SnapshotError::Collected { .. }), _),
             ) => self.count("reads refused"),
+            (Request::Place(_), Answer::Reply(Reply::Changed { .. })) => self.count("late rules that hold"),
+            (Request::Place(_), Answer::Reply(_)) => self.count("late rules that have failed"),
             (request @ (Request::DryRun(_) | Request::Changes(_) | Request::Status(_)), answer) => {
                 self.questions.push((request, answer))
             }
@@ -169,10 +172,10 @@ impl Journal {
     }
 
     /// Compares the whole history with a serial execution.
-    pub(super) fn judge(&mut self, map: &GroupMap, registry: Arc<Registry>) -> Checked {
+    pub(super) fn judge(&mut self, layout: &Arc<Layout>, registry: Arc<Registry>) -> Checked {
         let mut serial = SerialExecutor::new(registry, MemoryVersions::default());
         for (at, handed) in std::mem::take(&mut self.records) {
-            self.judge_record(at, handed, map, &mut serial)?;
+            self.judge_record(at, handed, map_at(layout, at.hlc), &mut serial)?;
         }
         let refused: BTreeSet<_> = self.effects.keys().filter(|id| self.ids[id].1 == 0).collect();
         if !refused.is_empty() {

@@ -117,6 +117,10 @@ impl Machine {
             policy,
             Arc::clone(&gate),
         );
+        if layout.seating().is_some() {
+            // Late rules need it, and these nodes have no build with which they would raise it.
+            driver.assume_current_level();
+        }
         driver.watch_over(&worker);
         let reader = Reader::beside(&worker);
         (self.log, self.process) = (

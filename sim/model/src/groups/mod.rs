@@ -7,6 +7,7 @@
 mod calls;
 mod cast;
 mod journal;
+mod late;
 mod machine;
 mod questions;
 mod world;
@@ -14,7 +15,8 @@ mod world;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use plimsoll_core::groups::GroupBug;
+use plimsoll_core::groups::{GroupBug, Layout};
+use plimsoll_core::internal::groups::{LateBug, plant_late};
 
 pub use journal::{Check, Violation};
 use world::World;
@@ -30,9 +32,18 @@ pub struct Sweep {
 
 /// Walks with one seed after another, until a check fails.
 pub fn sweep(seeds: impl IntoIterator<Item = u64>, bug: Option<GroupBug>) -> Sweep {
+    sweep_planted(seeds, &|layout| bug.into_iter().for_each(|bug| layout.plant(bug)))
+}
+
+/// The same with a bug in the late rules. Only every eighth seed has any, from seed 5 on.
+pub fn sweep_late(seeds: impl IntoIterator<Item = u64>, bug: LateBug) -> Sweep {
+    sweep_planted(seeds, &|layout| plant_late(layout, Some(bug)))
+}
+
+fn sweep_planted(seeds: impl IntoIterator<Item = u64>, plant: &dyn Fn(&mut Layout)) -> Sweep {
     let mut sweep = Sweep::default();
     for seed in seeds {
-        let mut world = World::new(seed, bug);
+        let mut world = World::new(seed, plant);
         let walked = crate::step::catch(|| world.walk()).unwrap_or_else(|words| Check::Assertion.fail(words));
         for (what, count) in &world.journal.counts {
             *sweep.counts.entry(what).or_default() += count;

@@ -7,18 +7,20 @@ use std::sync::Arc;
 use super::calls::Edited;
 use plimsoll_core::driver::{Answer, Call, Done, Effect, Input, Question, Report, Work, Write};
 use plimsoll_core::executor::Checkpoint;
-use plimsoll_core::groups::{GroupBug, GroupId, Layout};
+use plimsoll_core::groups::{GroupId, Layout, Rule};
 use plimsoll_core::id::{NodeId, TransactionId};
+use plimsoll_core::internal::groups::{after_decree, place};
 use plimsoll_core::protocol::host::{News, Task};
 use plimsoll_core::protocol::message::Message;
 use plimsoll_core::protocol::node::Node;
-use plimsoll_core::protocol::{self, validation};
+use plimsoll_core::protocol::{self, LogEntry, validation};
 use plimsoll_core::thunk::{Registry, Thunk};
 use plimsoll_core::transaction::Transaction;
 
 use super::calls::{Mix, Request};
 use super::cast::{Cast, TICK_MS};
 use super::journal::{Check, Checked, Journal};
+use super::late::Placer;
 use super::machine::{Client, Machine};
 use crate::dice::Dice;
 
@@ -51,6 +53,9 @@ pub(super) struct World {
     pub(super) journal: Journal,
     dice: Dice,
     layout: Arc<Layout>,
+    /// The same with the late rules of all decrees that were written.
+    decreed: Arc<Layout>,
+    placer: Option<Placer>,
     registry: Arc<Registry>,
     machines: BTreeMap<NodeId, Machine>,
     laggard: Option<NodeId>,
@@ -71,7 +76,7 @@ pub(super) struct World {
 
 /// The adversary and the clients.
 impl World {
-    pub(super) fn new(seed: u64, bug: Option<GroupBug>) -> Self {
+    pub(super) fn new(seed: u64, plant: &dyn Fn(&mut Layout)) -> Self {
         let mut dice = Dice(seed);
         let Cast {
             mut layout,
@@ -79,9 +84,12 @@ impl World {
             laggard,
             edited,
         } = Cast::draw(seed, &mut dice);
-        bug.into_iter().for_each(|bug| layout.plant(bug));
+        let decreed = Arc::new(layout.clone());
+        plant(&mut layout);
         Self {
             journal: Journal::default(),
+            placer: layout.seating().map(|_| Placer::default()),
+            decreed,
             layout: Arc::new(layout),
             registry: registry_with::<Mix>(),
             machines,
@@ -118,7 +126,17 @@ impl World {
             let (id, recent) = (self.new_id(), self.submitted.len().saturating_sub(8));
             let request = Request::draw(&mut self.dice, &self.registry, id, &self.submitted[recent..]);
             let front = self.dice.pick(self.layout.fronts());
-            self.call(front, request)?;
+            let request = match &mut self.placer {
+                Some(placer) => placer.next(
+                    &mut self.dice,
+                    request,
+                    self.layout.map().all().len(),
+                    &self.registry,
+                    id,
+                ),
+                None => Some(request),
+            };
+            request.into_iter().try_for_each(|request| self.call(front, request))?;
             if let Some(question) =
                 Request::draw_question(&mut self.dice, &self.submitted[recent..], self.journal.answered)
             {
@@ -126,7 +144,7 @@ impl World {
             }
         }
         self.settle(&nodes)?;
-        self.journal.judge(self.layout.map(), Arc::clone(&self.registry))
+        self.journal.judge(&self.decreed, Arc::clone(&self.registry))
     }
 
     /// Runs transactions over both groups, with wrong code as the only fault. One wrong node must
@@ -255,6 +273,7 @@ impl World {
             },
             Request::Changes(query) => Call::Changes(query),
             Request::Status(id) => Call::Status(id),
+            Request::Place(rule) => return self.place(front, rule),
             Request::Submit(transaction) => {
                 self.submitted.push(transaction.clone());
                 let ticket = process.gate.enter().expect("the gate has room for all calls of a walk");
@@ -264,6 +283,18 @@ impl World {
         self.serial += 1;
         self.journal.on_call(self.serial, front, request);
         self.step(front, Input::Call(Client(self.serial), call))
+    }
+
+    fn place(&mut self, front: NodeId, rule: Rule) -> Checked {
+        self.serial += 1;
+        self.journal.on_call(self.serial, front, Request::Place(rule.clone()));
+        let (now, client, mut effects) = (self.machines[&front].now(self.now), Client(self.serial), Vec::new());
+        let driver = &mut self.machine(front).running().driver;
+        place(driver, now, client, vec![rule], &mut effects);
+        effects
+            .into_iter()
+            .try_for_each(|effect| self.carry_out(front, effect))?;
+        self.step(front, Input::Wake)
     }
 
     fn has_mishap(&mut self) -> bool {
@@ -445,7 +476,16 @@ impl World {
     fn carry_out(&mut self, node: NodeId, effect: Effect<Client>) -> Checked {
         match effect {
             Effect::Send { to, messages } => self.send((node, to), messages),
-            Effect::Write(write) => self.enqueue(node, Lane::Disk, Event::Write(write)),
+            Effect::Write(write) => {
+                if let Write::Entries { entries, .. } = &write {
+                    for entry in entries {
+                        if let LogEntry::Decree(decree) = entry {
+                            self.decreed = after_decree(&self.decreed, decree);
+                        }
+                    }
+                }
+                self.enqueue(node, Lane::Disk, Event::Write(write));
+            }
             Effect::Work(work) => {
                 if let Work::Groups { tasks, .. } = &work {
                     tasks.iter().try_for_each(|(group, task)| match task {

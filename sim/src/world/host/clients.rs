@@ -351,13 +351,15 @@ impl Host {
                     running.changes -= 1;
                 }
             }
-            Caller::Skip | Caller::Placement | Caller::Move => {
+            Caller::Skip | Caller::Placement | Caller::Move | Caller::Rule => {
                 let is_done = matches!(answer, Answer::Reply(Reply::Changed { .. }));
                 let kind = match (caller, is_done) {
                     (Caller::Skip, true) => "skip",
                     (Caller::Skip, false) => "skip-refused",
                     (Caller::Move, true) => "move",
                     (Caller::Move, false) => "move-unfinished",
+                    (Caller::Rule, true) => "late-rule",
+                    (Caller::Rule, false) => "late-rule-refused",
                     (_, true) => "placement",
                     (_, false) => "placement-refused",
                 };

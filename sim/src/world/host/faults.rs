@@ -281,6 +281,15 @@ impl Host {
         true
     }
 
+    /// Asks the node to add a rule to the map of the groups.
+    pub(in crate::world) fn add_rule(&mut self, time_us: u64, rule: plimsoll::groups::Rule, outside: &mut Outside) {
+        if let Some(running) = &mut self.running {
+            running.changes += 1;
+            let call = Input::Call(Caller::Rule, Call::Place(vec![rule]));
+            self.step(time_us, outside.prices.call, call, outside);
+        }
+    }
+
     /// The node has these thunks at its next start.
     pub(in crate::world) fn install(&mut self, registry: Arc<Registry>) {
         self.storage.install(registry);

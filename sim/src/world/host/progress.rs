@@ -2,10 +2,12 @@
 
 use plimsoll::groups::Route;
 use plimsoll::id::GroupId;
+use plimsoll::key::Key;
 use plimsoll::protocol::node::Standing;
 use plimsoll::time::Timestamp;
 use plimsoll_core::internal::builds::{self, Build};
 use plimsoll_core::internal::engine::Engine;
+use plimsoll_core::internal::groups::map_at;
 
 use super::Host;
 use crate::port::RequestBody;
@@ -54,12 +56,25 @@ impl Host {
         }
     }
 
+    /// The keys of users that may be written by the records which its worker has yet to apply.
+    pub(in crate::world) fn keys_being_written(&self) -> Vec<Key> {
+        let nodes = self.engine().flat_map(Engine::nodes);
+        let records = nodes.flat_map(|(_, node)| builds::handed_out(node));
+        let keys = records.flat_map(|(_, record)| &record.footprint.writes);
+        keys.filter(|key| !key.is_system()).cloned().collect()
+    }
+
     /// The groups of the transactions that its replicas of these groups have begun and not applied.
     pub(in crate::world) fn partners_of(&self, groups: &[GroupId]) -> impl Iterator<Item = GroupId> {
         let nodes = self.engine().flat_map(Engine::nodes);
         let nodes = nodes.filter(|(group, _)| *group != GroupId::ROOT && groups.contains(group));
         let records = nodes.flat_map(|(_, node)| builds::handed_out(node));
-        let routes = records.filter_map(|(_, record)| Some(Route::of(record, self.storage.layout()?.map())));
+        let routes = records.filter_map(|(at, record)| {
+            Some(Route::of(
+                record,
+                map_at(self.engine().next()?.host()?.layout(), at.hlc),
+            ))
+        });
         routes.flat_map(|route| route.participants.iter())
     }
 }

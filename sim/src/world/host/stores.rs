@@ -138,7 +138,7 @@ impl Host {
         if !self.has_lost_disk || self.has_copy {
             outside.durability.on_decrees(entries);
             for (part, _, record) in records(entries) {
-                outside.durability.on_record(self.place, part, &record.transaction);
+                outside.durability.on_record(self.place, part, record);
             }
         }
         if !self.has_lost_disk {

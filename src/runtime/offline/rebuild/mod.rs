@@ -148,7 +148,7 @@ fn layout_for(
         ));
     }
     let Some(old) = &kept.layout else { return Ok(None) };
-    Ok(Some(zoned(old.map(), Some(old), nodes)?))
+    Ok(Some(sources.with_late_rules(zoned(old.map(), Some(old), nodes)?)))
 }
 
 /// A layout that keeps the old number of zones if that is above one and divides the nodes.

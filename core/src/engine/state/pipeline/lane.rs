@@ -89,11 +89,6 @@ pub(super) struct Lane {
 }
 
 impl Lane {
-    pub(super) fn push(&mut self, batch: Arc<Batch>, void: &[Timestamp]) {
-        self.partners.iter_mut().for_each(|partners| partners.add(&batch, void));
-        self.batches.push_back(batch);
-    }
-
     /// Notes that everything below `at` is applied.
     pub(super) fn pass_below(&mut self, at: Timestamp) {
         self.next = self.next.max(Some(at));

@@ -80,7 +80,7 @@ impl Look<'_> {
                     version.timestamp, at.hlc
                 )
             });
-            let owner = self.groups.layout.map().owner(key);
+            let owner = self.map_at(at.hlc).owner(key);
             self.require(owner == group, Invariant::Owner, || {
                 format!("has {key} of {owner} in {group}")
             });
@@ -108,7 +108,7 @@ impl Look<'_> {
 
     /// Invariant I-30: a front reads its own replicas at a snapshot that each has evaluated.
     pub(super) fn on_read_here(&mut self, at: Hlc, query: &Query) {
-        for group in self.groups.layout.map().read_by(query).iter() {
+        for group in self.map_at(at).read_by(query).iter() {
             let evaluated = self.watcher(group).seen(self.node).run.evaluated;
             self.require(at <= evaluated, Invariant::OneSnapshot, || {
                 format!("reads {group} at {at}, and has evaluated it to {evaluated}")

@@ -16,9 +16,10 @@ use super::super::host::{HostEffects, HostInput, News, Seen, Task, first_members
 use super::super::node::Node;
 use super::super::{Effect, Input, LogEntry, ReadMode, Reply};
 use super::{Invariant, Thoroughness, Watcher};
-use crate::groups::{Layout, Route};
+use crate::groups::{GroupMap, Layout, Route};
 use crate::id::{Epoch, GroupId, NodeId, RequestId, TransactionId};
 use crate::maps::IntoMap;
+use crate::protocol::decree::Decree;
 use crate::time::{Hlc, Timestamp};
 
 /// What the observer has seen of the groups that own keys.
@@ -72,8 +73,10 @@ impl Watcher {
     /// steps. Restarts and snapshots are told [to each group](Watcher::in_group).
     pub fn of_groups(layout: &Arc<Layout>, thoroughness: Thoroughness) -> Self {
         let watcher = |group| Self::new(&first_membership(layout, group), thoroughness);
+        let mut sound = Layout::clone(layout);
+        sound.late_bug = None;
         let groups = Groups {
-            layout: Arc::clone(layout),
+            layout: Arc::new(sound),
             watchers: layout
                 .map()
                 .all()
@@ -173,6 +176,14 @@ impl Watcher {
 }
 
 impl Look<'_> {
+    /// The map of a time, by the root group's decrees so far (L-4).
+    fn map_at(&mut self, time: Hlc) -> &GroupMap {
+        let decrees = self.root.epochs.iter().filter_map(|epoch| epoch.decided.as_ref());
+        let layout = &mut self.groups.layout;
+        *layout = layout.after(decrees.filter_map(Decree::seating));
+        layout.at(time).map()
+    }
+
     fn host(&mut self) -> &mut HostSeen {
         self.groups.hosts.entry(self.node).or_default()
     }

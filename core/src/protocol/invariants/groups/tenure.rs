@@ -108,15 +108,15 @@ impl Look<'_> {
                 format!("takes {at} in {group} to be {taken}, against the decrees of the root group")
             });
             if Forget::of(&record.transaction).is_none() {
+                let route = Route::of(&record.transaction, self.map_at(at.hlc));
                 let new = || RecordSeen {
-                    route: Route::of(&record.transaction, self.groups.layout.map()),
+                    route,
                     verdict: None,
                     given: Vec::new(),
                     inputs: Vec::new(),
                 };
-                let seen = self.groups.records.entry(*at).or_insert_with(new);
-                let route = seen.route;
-                self.require(route.participants.contains(group), Invariant::Owner, || {
+                self.groups.records.entry(*at).or_insert_with(new);
+                self.require(is_void || route.participants.contains(group), Invariant::Owner, || {
                     format!("evaluates {at} in {group}, which has no part in {route:?}")
                 });
             }

@@ -121,7 +121,10 @@ pub(super) fn rows<'a>(states: &[&'a DiskVersions], oldest: Hlc) -> Result<Merge
             page.push(row, bytes)
         });
     };
-    Merged::new(states, Box::new(read), |one, other| one.key.cmp(&other.key))
+    // The former owner of a key may still have versions from before a late rule.
+    Merged::new(states, Box::new(read), |one, other| {
+        (&one.key, one.at).cmp(&(&other.key, other.at))
+    })
 }
 
 /// The flushed outcomes of the ids above `floor`, by id and time.

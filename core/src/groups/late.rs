@@ -1,0 +1,167 @@
+//! Rules that a cluster gets after its creation, and the map that follows from them for each time.
+//!
+//! Every decree of the root group carries these rules in its seating, and a record is routed by the
+//! map of its root epoch. See `docs/internals/protocol.md#late-rules`. Tests:
+//! `tests/groups/late.rs`, and `sim/tests/late_rules.rs`.
+
+use std::sync::Arc;
+
+use super::claim::{Claim, Mode, Region};
+use super::layout::Layout;
+use super::map::{self, GroupMap};
+use super::planted::LateBug;
+use super::rule::Rule;
+use super::seating::{Seating, SeatingError};
+use crate::encoding::{Decode, Encode};
+use crate::id::{Epoch, NodeId};
+use crate::key::KeyRange;
+use crate::record::Route;
+use crate::record::marks::Mark;
+use crate::time::Hlc;
+use crate::transaction::{Footprint, Transaction};
+
+/// What a decree says of late rules.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
+pub(crate) struct LateRules {
+    /// In the order of their decrees. The list only grows.
+    pub(crate) placed: Vec<Rule>,
+    pub(crate) closed: Option<Closed>,
+}
+
+/// Ranges in which nothing is written while a node checks that they have no rows (L-1).
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+pub(crate) struct Closed {
+    /// The first epoch in which they were closed. It tells one attempt from the next.
+    pub(crate) since: Epoch,
+    pub(crate) by: NodeId,
+    pub(crate) ranges: Vec<KeyRange>,
+}
+
+/// How a layout has come to its map.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Remapped {
+    /// The map holds above this, and that of `before` up to it.
+    since: Hlc,
+    before: Arc<Layout>,
+    /// All late rules so far, and the ranges whose placement they have changed.
+    rules: Vec<Rule>,
+    ranges: Vec<KeyRange>,
+}
+
+/// Checks that these can be late rules among so many groups.
+pub(crate) fn check_late(rules: &[Rule], groups: usize) -> Result<(), SeatingError> {
+    for Rule { range, target } in rules {
+        let range = range.of_users();
+        map::check(&range, target, groups as u32).map_err(|error| SeatingError::NotPlaced(error.to_string()))?;
+        if map::has_own_tables(&range) {
+            let start = range.start();
+            return Err(SeatingError::NotPlaced(format!(
+                "the keys from {start} include Plimsoll's own tables; name single tables or a narrower range"
+            )));
+        }
+    }
+    Ok(())
+}
+
+impl Closed {
+    /// Whether a record with this footprint could write a key of the ranges.
+    pub(crate) fn may_be_written_by(&self, footprint: &Footprint, map: &GroupMap) -> bool {
+        let claims = Vec::from_iter(Claim::all_in(footprint).filter(|claim| claim.mode != Mode::Reads));
+        let is_claimed = |range: &KeyRange| {
+            claims.iter().any(|claim| match &claim.region {
+                Region::Partition(_) => map.has_partitions(range),
+                Region::Prefix(prefix) => !range.within(&KeyRange::prefix(prefix.clone())).is_empty(),
+            })
+        };
+        let is_named = |range: &KeyRange| footprint.writes.iter().any(|key| range.contains(key));
+        Mark::among(&footprint.reads).any(|mark| matches!(mark, Mark::Open(_)))
+            || self.ranges.iter().any(|range| is_named(range) || is_claimed(range))
+    }
+}
+
+impl Layout {
+    /// The late rules that its map follows.
+    pub(crate) fn late_rules(&self) -> &[Rule] {
+        self.remapped.as_ref().map_or(&[], |remapped| &remapped.rules)
+    }
+
+    /// The layout in which these are all late rules, of which the new ones hold above `since`.
+    ///
+    /// # Panics
+    ///
+    /// The rules have not been [checked](check_late).
+    pub(crate) fn remapped(self: Arc<Self>, since: Hlc, rules: &[Rule]) -> Arc<Self> {
+        let Some(new) = rules.get(self.late_rules().len()..).filter(|new| !new.is_empty()) else {
+            return self;
+        };
+        let map = self.map().with(new).expect("late rules are checked where they arrive");
+        let mut ranges = self.map().ranges_unlike(&map);
+        ranges.extend(self.remapped.iter().flat_map(|remapped| &remapped.ranges).cloned());
+        let mut next = self.with_map(map);
+        next.remapped = Some(Arc::new(Remapped {
+            since,
+            before: self,
+            rules: rules.to_vec(),
+            ranges,
+        }));
+        Arc::new(next)
+    }
+
+    /// The layout after epochs with these starts and seatings, which must be all from the first
+    /// decree on. A rebuilt cluster may have late rules before that.
+    pub(crate) fn after<'a>(self: &Arc<Self>, epochs: impl IntoIterator<Item = (Hlc, &'a Seating)>) -> Arc<Self> {
+        let own = self.seating().map_or(&[][..], |seating| &seating.late().placed);
+        let begun = Arc::clone(self).remapped(Hlc::ZERO, own);
+        let epochs = epochs.into_iter();
+        epochs.fold(begun, |layout, (start, seating)| {
+            layout.remapped(start, &seating.late().placed)
+        })
+    }
+
+    /// The layouts before this one, each with the last time of its map, from the latest back.
+    fn earlier(&self) -> impl Iterator<Item = (Hlc, &Arc<Self>)> {
+        let all = std::iter::successors(self.remapped.as_deref(), |one| one.before.remapped.as_deref());
+        all.map(|remapped| (remapped.since, &remapped.before))
+    }
+
+    /// A layout whose map is that of the records and snapshots at this time (L-4).
+    #[inline]
+    pub(crate) fn at(self: &Arc<Self>, time: Hlc) -> &Arc<Self> {
+        let earlier = self.earlier().take_while(|(upto, _)| time <= *upto).last();
+        let earlier = earlier.filter(|_| self.late_bug != Some(LateBug::LatestMap));
+        earlier.map_or(self, |(_, layout)| layout)
+    }
+
+    /// The first time above `time` after which another map holds.
+    #[inline]
+    pub(crate) fn next_change_above(&self, time: Hlc) -> Option<Hlc> {
+        let ends = self.earlier().map(|(upto, _)| upto);
+        ends.take_while(|upto| time < *upto).last()
+    }
+
+    /// Whether a footprint names keys that a late rule has placed.
+    pub(crate) fn names_late_keys(&self, footprint: &Footprint) -> bool {
+        let mut ranges = self.remapped.iter().flat_map(|remapped| &remapped.ranges);
+        ranges.any(|range| {
+            footprint.named().any(|key| range.contains(key))
+                || footprint.ranges.iter().any(|scanned| !scanned.within(range).is_empty())
+        })
+    }
+
+    /// Gives a transaction whose home follows from its keys the home that the first map gives it,
+    /// because an earlier record may have left its outcome there (L-5). `mark` adds its other marks.
+    pub(crate) fn keep_home(&self, transaction: &mut Transaction, mark: fn(&Self, &mut Transaction)) {
+        if let Some((_, first)) = self.earlier().last()
+            && self.names_late_keys(&transaction.footprint)
+            && self.late_bug != Some(LateBug::HomeMoves)
+        {
+            let mut before = transaction.clone();
+            mark(first, &mut before);
+            let home = Mark::Home(Route::of(&before, first.map()).home);
+            transaction.footprint = std::mem::take(&mut transaction.footprint).read(home.key());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

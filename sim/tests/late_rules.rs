@@ -1,0 +1,97 @@
+//! A deploy adds a partitioned table with an index, which the cluster places by late rules.
+#![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
+
+use plimsoll::prelude::*;
+use plimsoll_core::internal::groups::LateBug;
+use plimsoll_sim::Kit;
+use plimsoll_sim::internal::{Features, Options, run_once};
+use plimsoll_sim::scenario::ClientKind;
+use serde::{Deserialize, Serialize};
+
+use crate::{chosen_seeds, show_chosen_logs};
+
+const WRITTEN: Table<u64, u64> = Table::new("written").partitioned_by::<u64>();
+
+#[derive(Serialize, Deserialize, Row)]
+#[row(table = "reviews", key = (tenant, number), partition = tenant)]
+struct Review {
+    tenant: u64,
+    number: u64,
+    #[row(index)]
+    stars: u64,
+}
+
+/// Its output says how many reviews before it were as good.
+#[thunk]
+fn rate(tx: &mut Evaluation<'_>, tenant: u64, stars: u64) -> Result<usize, Abort> {
+    let number = WRITTEN.get(tx, tenant)?.unwrap_or(0);
+    WRITTEN.put(tx, tenant, &(number + 1))?;
+    let earlier = Review::TABLE.scan(
+        tx,
+        &Review::TABLE.range((tenant, 0)..(tenant + 1, 0)),
+        8,
+        Direction::Backward,
+    )?;
+    Review { tenant, number, stars }.save(tx)?;
+    Ok(earlier.iter().filter(|(_, one)| one.stars == stars).count())
+}
+
+/// The release that adds reviews.
+pub(crate) fn with_reviews(kit: Kit) -> Kit {
+    kit.registered(WRITTEN)
+        .registered(Review::TABLE)
+        .weighted(3, |random| rate(random.below(5), random.below(3)))
+}
+
+/// Whether a seed of the swarm of groups passes with these settings, and how many rules it has added.
+fn swarm(seed: u64, settings: &str) -> (bool, u64) {
+    let options = Options {
+        fails_on_stall: true,
+        features: Features::Drawn,
+    };
+    let scenario = crate::groups::load("groups-swarm", settings).unwrap();
+    let run = options.run("late", &scenario, seed, |_| {}, &mut |_| {}).unwrap();
+    let placed = run.report.faults.get("late-rule").copied();
+    (run.report.violations.is_empty(), placed.unwrap_or_default())
+}
+
+#[thunk]
+fn visit(tx: &mut Evaluation<'_>, tenant: u64) -> Result<u64, Abort> {
+    const VISITS: Table<u64, u64> = Table::new("visits");
+    let before = VISITS.get(tx, tenant)?.unwrap_or(0);
+    VISITS.put(tx, tenant, &(before + 1)).map(|()| before)
+}
+
+#[test]
+fn a_deploy_places_its_new_tables_under_load() {
+    let first = || Kit::new().workload(|random| visit(random.below(5)));
+    let kit = first().deploying(with_reviews(first())).nodes(6).groups(2);
+    let kit = kit.fail_on_any_stall().seconds(10).scenario(|scenario| {
+        scenario.world.groups.as_mut().unwrap().members = vec![vec![1, 2, 3], vec![4, 5, 6]];
+        (scenario.world.client, scenario.workload.retry_wait_ms) = (ClientKind::Library, 100.0);
+        scenario.world.profile.active_tick_ms = Some(15.0);
+    });
+    let passed = run_once(&kit, 1).unwrap();
+    assert!(passed.faults.contains_key("new-map"), "{passed:?}");
+}
+
+/// Its keys count up, so that a rule races with the first writes of its range.
+const COUNTING: &str = "swarm.world='given' world.groups.fronts=[] world.groups.members=[[1,3,5],[2,4,6],[1,4,5]] \
+                        world.load_s=8";
+
+#[test]
+fn rules_are_added_beside_writes_and_faults() {
+    show_chosen_logs();
+    let seeds = chosen_seeds("late:1..7").into_iter().flat_map(|(_, seeds)| seeds);
+    let runs = Vec::from_iter(seeds.map(|seed| (seed, swarm(seed, COUNTING))));
+    assert!(runs.iter().all(|(_, (has_passed, _))| *has_passed), "{runs:?}");
+    assert!(runs.iter().any(|(_, (_, placed))| *placed > 0), "{runs:?}");
+}
+
+#[test]
+fn each_bug_of_the_late_rules_is_caught() {
+    for bug in LateBug::ALL {
+        let settings = format!("{COUNTING} faults.bug='{bug}'");
+        assert!((1..=60).any(|seed| !swarm(seed, &settings).0), "{bug}");
+    }
+}

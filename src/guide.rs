@@ -40,6 +40,8 @@ macro_rules! page {
         #[doc = "[members]: crate::guide#other-pages"]
         #[doc = "[no-build]: crate::guide#other-pages"]
         #[doc = "[http]: crate::guide#other-pages"]
+        #[doc = "[monitoring]: crate::guide#other-pages"]
+        #[doc = "[rebuilding]: crate::guide#other-pages"]
         #[doc = "[recovery]: crate::guide#other-pages"]
         #[doc = "[security]: crate::guide#other-pages"]
         #[doc = "[performance]: crate::guide#other-pages"]

@@ -15,7 +15,7 @@ pub(crate) async fn register(registry: &mut Registry, database: &Plimsoll) {
     let reading = database.rows(ReadMode::Snapshot, TABLES, Scan::forward(TABLES.all(), usize::MAX));
     if let Ok(Ok(tables)) = timeout(READ_WITHIN, reading).await {
         let failed = tables.iter().filter(|(_, state)| has_failed(state)).count();
-        let help = "Tables whose build has failed over duplicates or unreadable rows";
+        let help = "Tables whose index build or migration has failed over duplicates or unreadable rows";
         registry.register("tables_failed", help, ConstGauge::new(failed as i64));
     }
 }

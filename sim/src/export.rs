@@ -1,8 +1,7 @@
 //! A history in the form that a checker of another project reads.
 //!
 //! These checkers judge strict serializability of lists and registers. Snapshot reads do not promise
-//! it, so they are left out. `docs/internals/verification.md#external-checkers` has the forms and
-//! the commands.
+//! it, so they are left out. `docs/internals/verification.md#external-checkers` has the forms.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};

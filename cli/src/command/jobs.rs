@@ -55,7 +55,7 @@ pub(crate) struct JobsArguments {
 enum Action {
     /// Print the id, state, time, thunk, arguments and last error of each job.
     List,
-    /// Run jobs that have failed now.
+    /// Run jobs that have failed now, also those that are paused because they crashed the nodes.
     Retry,
     /// Remove jobs and their failures. An action is removed even if it has begun, without its `then`.
     Cancel,

@@ -109,7 +109,7 @@ pub enum Delivery {
 }
 
 /// Divides actions by their groups, so that no lease spans two.
-pub fn by_group(registry: &Registry, ids: impl IntoIterator<Item = ActionId>) -> Vec<Vec<ActionId>> {
+pub(crate) fn by_group(registry: &Registry, ids: impl IntoIterator<Item = ActionId>) -> Vec<Vec<ActionId>> {
     let (layout, mut groups) = (Layout::of(registry), BTreeMap::<_, Vec<_>>::new());
     for id in ids {
         let group = layout.as_ref().map(|layout| layout.map().owner(&id.row_key()));

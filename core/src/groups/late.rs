@@ -149,7 +149,8 @@ impl Layout {
     }
 
     /// Gives a transaction whose home follows from its keys the home that the first map gives it,
-    /// because an earlier record may have left its outcome there (L-5). `mark` adds its other marks.
+    /// because an earlier record may have left its outcome there (L-5). `mark` adds its other
+    /// marks.
     pub(crate) fn keep_home(&self, transaction: &mut Transaction, mark: fn(&Self, &mut Transaction)) {
         if let Some((_, first)) = self.earlier().last()
             && self.names_late_keys(&transaction.footprint)

@@ -134,8 +134,8 @@ impl Layout {
         Self { map, ..self.clone() }
     }
 
-    /// The first layout of a cluster that has these late rules from its start, because it is rebuilt
-    /// from one that had them. Returns `None` if they are not possible.
+    /// The first layout of a cluster that has these late rules from its start, because it is
+    /// rebuilt from one that had them. Returns `None` if they are not possible.
     pub(crate) fn beginning_with(mut self, placed: Vec<Rule>) -> Option<Self> {
         if !placed.is_empty() {
             check_late(&placed, self.map.all().len()).ok()?;

@@ -24,8 +24,8 @@ pub struct Seating {
     late: LateRules,
 }
 
-/// What a seating can have from level 6 on. The encoding of earlier levels begins with the number of
-/// nodes, which is never zero. So a zero announces a list of these, which the rest then follows.
+/// What a seating can have from level 6 on. The encoding of earlier levels begins with the number
+/// of nodes, which is never zero. So a zero announces a list of these, which the rest then follows.
 #[derive(Encode, Decode)]
 enum Addition {
     LateRules(LateRules),

@@ -1,11 +1,11 @@
 //! What workers, tools and the test kit need of actions.
 
 pub use crate::action::attempt::{Lease, Report};
-pub use crate::action::steps::{Delivery, Step, StepOf, Terms, by_group, can_run};
+pub use crate::action::steps::{Delivery, Step, StepOf, Terms, can_run};
 pub use crate::client::worker::{Look, Setback, Survey, Task, Ticket, Worker};
 pub use crate::thunk::action_queue::{
-    Leased, add_count, counted_range, due_entry, due_range, failing_entry, failing_range, failing_range_of, is_failing,
-    job_id, leased_entry, leased_range,
+    add_count, counted_range, due_entry, due_range, failing_entry, failing_range, failing_range_of, is_failing, job_id,
+    leased_entry, leased_range,
 };
 pub use crate::thunk::action_tally::{Tally, add_tally, tally_range};
 pub use crate::thunk::job::ACTION_PREFIX;

@@ -56,8 +56,8 @@ pub(crate) struct Flags {
     /// answered, or if no work is done. Always on for bundled scenarios.
     #[arg(long)]
     fail_on_stall: bool,
-    /// Let the seed draw live queries and the records of old releases. Always on for bundled
-    /// swarms, so a scenario that was shrunk from one needs it.
+    /// Let the seed draw live queries, lasting faults, late rules and the records of old releases.
+    /// Always on for bundled swarms, so a scenario that was shrunk from one needs it.
     #[arg(long)]
     draw_features: bool,
 }

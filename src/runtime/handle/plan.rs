@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use plimsoll_core::internal::MAINTENANCE_PREFIX;
 use plimsoll_core::internal::actions::can_run;
 use plimsoll_core::internal::builds::{self, Active, Called, Described};
+use serde::de::DeserializeOwned;
 
 use super::database::Plimsoll;
 use super::error::ReadError;
@@ -12,8 +13,8 @@ use crate::action::ACTIONS;
 use crate::key::Direction;
 use crate::query::{ReadMode, Scan};
 use crate::schedule::JOBS;
-use crate::table::Definition;
 use crate::table::catalog::{IndexState, TABLES};
+use crate::table::{Definition, Table, TableKey};
 use crate::thunk::{FootprintError, RESERVED_PREFIX, Registry};
 use crate::transaction::ThunkId;
 
@@ -64,47 +65,46 @@ impl Plimsoll {
         Ok(plan)
     }
 
-    async fn plan_jobs(&self, registry: &Registry, plan: &mut DeployPlan) -> Result<(), ReadError> {
-        let (mut rest, mut stranded) = (JOBS.all(), BTreeMap::<_, u64>::new());
-        while let jobs @ [.., (last, _)] = &self
-            .rows(ReadMode::Strict, JOBS, Scan::forward(rest.clone(), JOBS_AT_ONCE))
-            .await?[..]
-        {
-            for (_, job) in jobs.iter().filter(|(_, job)| !job.name.starts_with(RESERVED_PREFIX)) {
-                let thunk = ThunkId {
-                    name: job.name.as_str().into(),
-                    version: job.version,
-                };
-                if registry.footprint(&thunk, &job.arguments).is_err() {
-                    *stranded.entry(thunk).or_default() += 1;
-                }
+    /// Counts the rows of a queue by the name that `name_of` gives them, if any.
+    async fn count_by<K: TableKey, V: DeserializeOwned, N: Ord>(
+        &self,
+        queue: Table<K, V>,
+        name_of: impl Fn(&V) -> Option<N>,
+    ) -> Result<BTreeMap<N, u64>, ReadError> {
+        let (mut rest, mut counts) = (queue.all(), BTreeMap::new());
+        loop {
+            let page = Scan::forward(rest.clone(), JOBS_AT_ONCE);
+            let mut rows = self.rows(ReadMode::Strict, queue, page).await?;
+            for name in rows.iter().filter_map(|(_, row)| name_of(row)) {
+                *counts.entry(name).or_default() += 1;
             }
-            rest = rest.beyond(&JOBS.key(*last), Direction::Forward);
+            let Some((last, _)) = rows.pop() else {
+                return Ok(counts);
+            };
+            rest = rest.beyond(&queue.key(last.borrowed()), Direction::Forward);
         }
-        plan.stranded.extend(
-            stranded
-                .iter()
-                .map(|(thunk, count)| format!("jobs of thunk {thunk} stay queued: {count}")),
-        );
+    }
+
+    async fn plan_jobs(&self, registry: &Registry, plan: &mut DeployPlan) -> Result<(), ReadError> {
+        let stranded = self.count_by(JOBS, |job| {
+            let thunk = ThunkId {
+                name: job.name.as_str().into(),
+                version: job.version,
+            };
+            (!job.name.starts_with(RESERVED_PREFIX) && registry.footprint(&thunk, &job.arguments).is_err())
+                .then_some(thunk)
+        });
+        let line = |(thunk, count)| format!("jobs of thunk {thunk} stay queued: {count}");
+        plan.stranded.extend(stranded.await?.into_iter().map(line));
         Ok(())
     }
 
     async fn plan_actions(&self, registry: &Registry, plan: &mut DeployPlan) -> Result<(), ReadError> {
-        let mut rest = ACTIONS.all();
-        let mut stranded = BTreeMap::<String, u64>::new();
-        while let actions @ [.., (last, _)] = &self
-            .rows(ReadMode::Strict, ACTIONS, Scan::forward(rest.clone(), JOBS_AT_ONCE))
-            .await?[..]
-        {
-            for (_, action) in actions.iter().filter(|(_, action)| !can_run(registry, action)) {
-                *stranded.entry(action.name.clone()).or_default() += 1;
-            }
-            rest = rest.beyond(&ACTIONS.key(*last), Direction::Forward);
-        }
-        let lines = stranded
-            .iter()
-            .map(|(name, count)| format!("actions {name} stay queued: {count}"));
-        plan.stranded.extend(lines);
+        let stranded = self.count_by(ACTIONS, |action| {
+            (!can_run(registry, action)).then(|| action.name.clone())
+        });
+        let line = |(name, count)| format!("actions {name} stay queued: {count}");
+        plan.stranded.extend(stranded.await?.into_iter().map(line));
         Ok(())
     }
 

@@ -76,8 +76,8 @@ impl Step<'_> {
         let (transaction, trusted) = (&routed.record.transaction, &self.host.trusted);
         let runner = (!trusted.are_all()).then(|| self.sole_runner(transaction)).flatten();
         let is_awaited = runner.is_some_and(|runner| trusted.awaited.contains(&runner));
-        // A second record would wait for the first one anyway, and then take an exchange between its
-        // groups. Clients that retry behind a backlog could add records as fast as those end.
+        // A second record would wait for the first one anyway, and then take an exchange between
+        // its groups. Clients that retry behind a backlog could add records as fast as those end.
         let repeats = self.root.state.front.submissions.has_across_groups(transaction.id);
         let is_open = self.check_route(routed.route, transaction)?
             && !is_awaited

@@ -562,7 +562,8 @@ impl Step<'_> {
             self.root.limit_of_groups()
         };
         for group in self.host.groups.values_mut() {
-            // A replica has records of one map at a time, because their dependencies follow from it.
+            // A replica has records of one map at a time, because their dependencies follow from
+            // it.
             let change = layout.next_change_above(group.node.evaluated());
             let limit = change
                 .filter(|_| group.holds())

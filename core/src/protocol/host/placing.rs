@@ -117,8 +117,8 @@ impl Placing {
 }
 
 impl Host {
-    /// Begins to add these sets of rules. The reply to `request` is [`Reply::Changed`] once all hold,
-    /// and a refusal if some set does not because its ranges have rows.
+    /// Begins to add these sets of rules. The reply to `request` is [`Reply::Changed`] once all
+    /// hold, and a refusal if some set does not because its ranges have rows.
     pub(crate) fn place(
         &mut self,
         root: &Node,
@@ -153,7 +153,8 @@ impl Host {
         Ok(())
     }
 
-    /// The layout with the first members and the present map, if that map is new since the last call.
+    /// The layout with the first members and the present map, if that map is new since the last
+    /// call.
     #[inline]
     pub(crate) fn take_remapped(&mut self) -> Option<Arc<Layout>> {
         std::mem::take(&mut self.placing.has_remapped).then(|| Arc::clone(&self.mapped))
@@ -174,8 +175,8 @@ impl Host {
 }
 
 impl Step<'_> {
-    /// Whether a record must not be issued yet, because it may write a closed range (L-1), or because
-    /// the host has yet to see what the last decree says of that.
+    /// Whether a record must not be issued yet, because it may write a closed range (L-1), or
+    /// because the host has yet to see what the last decree says of that.
     #[inline]
     pub(super) fn must_await_rules(&self, footprint: &Footprint) -> bool {
         let layout = &self.host.layout;
@@ -186,8 +187,8 @@ impl Step<'_> {
             || closed.is_some_and(|closed| closed.may_be_written_by(footprint, layout.map()))
     }
 
-    /// Whether a member's answer at `at` may rest on a map that this host does not know yet, so that
-    /// it would have asked other groups. `epoch` is the sender's in the root group.
+    /// Whether a member's answer at `at` may rest on a map that this host does not know yet, so
+    /// that it would have asked other groups. `epoch` is the sender's in the root group.
     pub(super) fn may_lack_map(&self, epoch: Option<Epoch>, at: Hlc) -> bool {
         epoch > self.host.followed && at > self.host.mapped_upto
     }
@@ -266,8 +267,8 @@ impl Step<'_> {
                     keys: Vec::new(),
                     ranges: scans.collect(),
                 };
-                // L-2: every record from before the ranges were closed lies below this snapshot. The
-                // read includes expired rows, as that of a dry run does.
+                // L-2: every record from before the ranges were closed lies below this snapshot.
+                // The read includes expired rows, as that of a dry run does.
                 let (request, at) = (attempt.request, self.root.watermark().max(self.root.epoch_start()));
                 self.host.reading.forget(request);
                 self.try_to(request, |step| step.on_read(request, ReadMode::At(at), query, true));

@@ -139,6 +139,14 @@ impl Watcher {
             *held += 1;
             return;
         }
+        // Until a node hears that its worker has installed a snapshot, it takes in what that
+        // covers.
+        let is_issued = seen.issued[..seen.count_to(record.hlc)]
+            .last()
+            .is_some_and(|one| one.is(record));
+        if is_issued && record.hlc <= node.covered && node.run.evaluated < node.covered {
+            return;
+        }
         let (coordinator, epoch) = (seen.coordinator, self.epochs[at].membership.epoch);
         let invariant = match next {
             None if coordinator == node.id => Invariant::Promise,

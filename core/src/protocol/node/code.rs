@@ -179,9 +179,9 @@ impl GroupState {
         })
     }
 
-    /// Whether it is no use to wait for the declaration of a member. A node whose disk has hung since
-    /// its start is heard, but has no ceiling under which to stamp one. If it coordinates it holds
-    /// back the watermark as well, and so is about to be removed.
+    /// Whether it is no use to wait for the declaration of a member. A node whose disk has hung
+    /// since its start is heard, but has no ceiling under which to stamp one. If it coordinates it
+    /// holds back the watermark as well, and so is about to be removed.
     pub(super) fn is_mute(&self, process: &Process, member: NodeId, now: Monotonic) -> bool {
         let code = &process.declarations;
         code.awaits(std::iter::once(member))

@@ -149,8 +149,8 @@ impl Sources {
         highest.unwrap_or(Hlc::MAX)
     }
 
-    /// The first layout of a cluster that goes on with these sources' rows, from one with their first
-    /// map. It keeps that map beside the late rules, because homes by key follow it (L-5).
+    /// The first layout of a cluster that goes on with these sources' rows, from one with their
+    /// first map. It keeps that map beside the late rules, because homes by key follow it (L-5).
     pub fn with_late_rules(&self, layout: Layout) -> Layout {
         let (log, first) = (self.log(GroupId::ROOT), self.kept().layout.as_ref());
         let last = log.decrees().filter_map(|decree| decree.placement.seating()).last();

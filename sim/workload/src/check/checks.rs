@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::witness::witness_beside;
 use super::{
     FinalCounters, ReplicaTrace, Verdict, WatermarkSample, causal_reverse, counter_sums, list_append, liveness,
     monotone_watermarks, one_ring, registers, replica_agreement, strict_serializability, transfer_total, well_formed,
-    witness_from,
 };
 use crate::history::History;
 
@@ -132,7 +132,7 @@ impl Checks {
             Workload::Transfer { accounts } => accounts,
             _ => &BTreeMap::new(),
         };
-        run("witness", &|| witness_from(history, counters));
+        run("witness", &|| witness_beside(history, counters, observed.replicas));
         if !observed.replicas.is_empty() {
             run("replica-agreement", &|| replica_agreement(observed.replicas));
         }

@@ -299,3 +299,22 @@ fn only_the_first_of_many_violations_are_shown() {
     assert_eq!(verdict.violations().len(), 5);
     assert!(verdict.to_string().contains("(and 45 more of this kind)"), "{verdict}");
 }
+
+#[test]
+fn many_unsure_additions_are_decided_only_by_a_trace_that_explains_the_reads() {
+    let unsure = |amount: i64| ok(0, 1, vec![add(1, amount)]).id(amount as u128).phase(Phase::Info);
+    let mut operations = Vec::from_iter((1..=20).map(unsure));
+    operations.push(ok(2, 3, vec![counter(1, 14)]).at(10));
+    let history = history(&operations);
+    let judge = |evaluated: &[u64]| {
+        let observed = Observed {
+            replicas: &[replica(1, evaluated)],
+            ..Observed::history(&history)
+        };
+        Checks::new(Workload::Mixed).run(&observed).remove("witness").unwrap()
+    };
+    assert_eq!(judge(&[5, 9, 12]), Verdict::Pass);
+    for other in [&[5, 8][..], &[14]] {
+        assert!(matches!(judge(other), Verdict::Unknown { .. }), "{other:?}");
+    }
+}

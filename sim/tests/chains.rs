@@ -6,7 +6,8 @@ use plimsoll_core::internal::groups::ChainBug;
 use plimsoll_sim::Kit;
 use plimsoll_sim::internal::run_once;
 use plimsoll_sim::kit::State;
-use plimsoll_sim::scenario::{ClientKind, FaultClass, SwarmConfig};
+use plimsoll_sim::report::Judgement;
+use plimsoll_sim::scenario::{ClientKind, FaultClass, Scenario, SwarmConfig};
 
 use crate::groups::{load, passed_with};
 use crate::{STRICT, chosen_seeds, show_chosen_logs};
@@ -192,4 +193,32 @@ fn chains_hold_through_faults_and_deploys() {
         !run.is_ok_and(|passed| passed.undecided.is_empty())
     }));
     assert_eq!(failed, [0; 0]);
+}
+
+/// Each zone spans regions, so every repetition that is logged costs a slow exchange.
+#[test]
+fn retries_behind_a_backlog_do_not_outrun_evaluation() {
+    let text = "
+        [world]
+        regions = ['af-south-1', 'ap-southeast-2', 'eu-west-2']
+        nodes_per_region = 2
+        delays = 'aws'
+        load_s = 6
+        drain_s = 40
+        client = 'library'
+        profile.active_tick_ms = 20
+        groups = { count = 2, members = [[1, 2, 3], [4, 5, 6]] }
+        [workload]
+        kind = 'list-append'
+        keys = 4
+        clients_per_region = 50
+        deadline_ms = 1500
+        retry_wait_ms = 100
+        retry = 0.4
+        resolve = 0.3
+        [faults]
+        crash = [{ place = 1, at_s = 0.5, restart_after_s = 3 }, { place = 2, at_s = 0.5, restart_after_s = 3 }]";
+    let scenario = Scenario::parse("backlog.toml", text, &[]).unwrap();
+    let report = STRICT.run("backlog", &scenario, 1, |_| {}, &mut |_| {}).unwrap().report;
+    assert_eq!(report.judgement(), Judgement::Pass, "{:?}", report.violations);
 }

@@ -14,9 +14,9 @@ use super::rule::Rule;
 use super::seating::{Seating, SeatingError};
 use crate::encoding::{Decode, Encode};
 use crate::id::{Epoch, NodeId};
-use crate::key::KeyRange;
+use crate::key::{Key, KeyRange};
 use crate::record::Route;
-use crate::record::marks::Mark;
+use crate::record::marks::{Mark, rules_known, rules_known_by};
 use crate::time::Hlc;
 use crate::transaction::{Footprint, Transaction};
 
@@ -141,11 +141,34 @@ impl Layout {
 
     /// Whether a footprint names keys that a late rule has placed.
     pub(crate) fn names_late_keys(&self, footprint: &Footprint) -> bool {
-        let mut ranges = self.remapped.iter().flat_map(|remapped| &remapped.ranges);
-        ranges.any(|range| {
-            footprint.named().any(|key| range.contains(key))
-                || footprint.ranges.iter().any(|scanned| !scanned.within(range).is_empty())
-        })
+        let ranges = || self.remapped.iter().flat_map(|remapped| &remapped.ranges);
+        let is_late = |key: &Key| !key.is_system() && ranges().any(|range| range.contains(key));
+        let has_late = |scanned: &KeyRange| ranges().any(|range| !scanned.within(range).is_empty());
+        self.remapped.is_some() && (footprint.named().any(is_late) || footprint.ranges.iter().any(has_late))
+    }
+
+    /// Notes in a transaction that names late keys which map has routed it. Returns whether it
+    /// does.
+    pub(crate) fn mark_rules(&self, transaction: &mut Transaction) -> bool {
+        let is_marked = self.names_late_keys(&transaction.footprint);
+        if is_marked {
+            let mark = rules_known(Route::of(transaction, self.map()).home, self.late_rules().len());
+            transaction.footprint = std::mem::take(&mut transaction.footprint).read(mark);
+        }
+        is_marked
+    }
+
+    /// Whether a record at this time is void for the late rules of its epoch, which has this
+    /// `seating`. A front that has yet to hear of that epoch can issue such a one (L-1, L-4).
+    #[inline]
+    pub(crate) fn voids(self: &Arc<Self>, time: Hlc, seating: Option<&Seating>, footprint: &Footprint) -> bool {
+        let (layout, has_bug) = (self.at(time), |bug| self.late_bug == Some(bug));
+        let closed = seating.and_then(|seating| seating.late().closed.as_ref());
+        let is_known = |key| rules_known_by(key) == Some(layout.late_rules().len());
+        let writes_closed = closed.is_some_and(|closed| closed.may_be_written_by(footprint, layout.map()));
+        let has_other_map = layout.names_late_keys(footprint) && !footprint.reads.iter().any(is_known);
+        writes_closed && !has_bug(LateBug::WritesWhileClosed) && !has_bug(LateBug::FrontsTrusted)
+            || has_other_map && !has_bug(LateBug::RouteKept)
     }
 
     /// Gives a transaction whose home follows from its keys the home that the first map gives it,

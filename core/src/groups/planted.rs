@@ -72,11 +72,13 @@ impl ChainBug {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, strum::EnumString, strum::VariantArray)]
 #[strum(serialize_all = "kebab-case")]
 pub enum LateBug {
-    /// Fronts issue records that write a closed range.
+    /// Records write a closed range.
     WritesWhileClosed,
+    /// They do so if their front has not heard that it is closed.
+    FrontsTrusted,
     /// The check from before a range was closed counts.
     ChecksEarly,
-    /// A record that is held back or reissued keeps its route.
+    /// A record counts with the route that an earlier map has given it.
     RouteKept,
     /// Records and snapshots get the latest map, whatever their time.
     LatestMap,

@@ -10,7 +10,7 @@ use super::{Refusal, Reply};
 use crate::groups::Route;
 use crate::id::{NodeId, RequestId, TransactionId};
 use crate::limits::{STREAM_BYTES_KEPT_MAX, UNSTABLE_BYTES_MAX};
-use crate::time::Hlc;
+use crate::time::{Hlc, Monotonic};
 use crate::transaction::{Record, Settlement};
 
 /// The requests that wait, by the timestamps of their transactions.
@@ -41,6 +41,8 @@ pub(crate) struct Routed {
     pub(crate) price: Option<u64>,
     /// Whether the owner of one of its keys may have changed since it got its marks (L-4).
     pub(crate) is_outdated: bool,
+    /// When it was last issued, or else when it arrived.
+    pub(crate) since: Monotonic,
 }
 
 impl Submission {

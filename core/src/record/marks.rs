@@ -18,6 +18,7 @@ const NO_BUILD: Build = Build([0; BUILD_BYTES]);
 /// What the keys begin with that name their group. A tag and the number of the group follow.
 pub(crate) const PREFIX: [u8; 3] = [SYSTEM_PREFIX[0], SYSTEM_PREFIX[1], b'@'];
 const COPY: u8 = b'c';
+const RULES: u8 = b'm';
 
 /// What the marks of claims begin with. The number of the group follows.
 pub(crate) const CLAIM: [u8; 4] = [PREFIX[0], PREFIX[1], PREFIX[2], b'k'];
@@ -193,6 +194,20 @@ impl Mark {
 pub(crate) fn group_of(key: &Key) -> Option<GroupId> {
     let group = key.as_bytes().strip_prefix(&PREFIX)?.get(1)?;
     Some(GroupId::new((*group).into()))
+}
+
+/// The mark that says how many late rules a record's front has known (L-4). It names the home, so
+/// that it changes no route.
+pub(crate) fn rules_known(home: GroupId, count: usize) -> Key {
+    Key::joined([&PREFIX, &[RULES, home.number() as u8], &(count as u32).to_be_bytes()])
+}
+
+/// The count in such a mark.
+pub(crate) fn rules_known_by(key: &Key) -> Option<usize> {
+    match key.as_bytes().strip_prefix(&PREFIX)? {
+        [RULES, _, count @ ..] => Some(u32::from_be_bytes(count.try_into().ok()?) as usize),
+        _ => None,
+    }
 }
 
 /// The key of a group's copy of `key`.

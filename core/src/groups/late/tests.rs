@@ -2,8 +2,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::codec::{decode_plain, encode_plain};
+use crate::groups::Forget;
 use crate::id::GroupId;
-use crate::key::Key;
 use crate::time::at;
 
 fn range(first: u8, end: u8) -> KeyRange {
@@ -101,4 +101,35 @@ fn only_what_may_write_a_closed_range_waits() {
     assert!(!waits(claiming(Region::Prefix(Key::default()), Mode::Reads)));
     assert!(!waits(claiming(Region::Prefix(Key::new([2])), Mode::Both)));
     assert!(!waits(claiming(Region::Partition(7), Mode::Both)));
+}
+
+#[test]
+fn a_record_is_void_if_it_writes_a_closed_range_or_has_the_route_of_another_map() {
+    let rules = [2, 3].map(|group| Rule::in_group(range(1, 2), group));
+    let once = first_layout().remapped(at(10).hlc, &rules[..1]);
+    let twice = Arc::clone(&once).remapped(at(20).hlc, &rules);
+    let writing = |key: u8, front: &Layout| {
+        let mut transaction = Forget(Hlc::ZERO).transaction();
+        transaction.footprint = Footprint::new().write(Key::new([key]));
+        let route = Route::of(&transaction, front.map());
+        front.mark_rules(&mut transaction);
+        assert_eq!(Route::of(&transaction, front.map()), route);
+        transaction.footprint
+    };
+    let void_at = |footprint| [5, 15, 25].map(|time| twice.voids(at(time).hlc, None, &footprint));
+    assert_eq!(void_at(writing(1, &first_layout())), [false, true, true]);
+    assert_eq!(void_at(writing(1, &once))[1..], [false, true]);
+    assert_eq!(void_at(writing(2, &first_layout())), [false; 3]);
+
+    let closed = Closed {
+        since: Epoch::FIRST.next(),
+        by: NodeId::new(1),
+        ranges: vec![range(2, 3)],
+    };
+    let seating = once.seating().unwrap().with_late(LateRules {
+        placed: Vec::new(),
+        closed: Some(closed),
+    });
+    let is_void = |key| twice.voids(at(5).hlc, Some(&seating), &writing(key, &first_layout()));
+    assert_eq!([2, 3].map(is_void), [true, false]);
 }

@@ -53,7 +53,8 @@ impl Step<'_> {
     pub(super) fn on_submit(&mut self, request: RequestId, mut transaction: Transaction) -> Result<(), Refusal> {
         self.root.check_takes(self.now.monotonic)?;
 
-        if self.host.layout.mark(&mut transaction) && !Layout::fits(&transaction) {
+        let layout = &self.host.layout;
+        if (layout.mark(&mut transaction) | layout.mark_rules(&mut transaction)) && !Layout::fits(&transaction) {
             let reason = "its record leaves no room to name its groups; split the transaction".to_owned();
             let node = self.root.id();
             return Err(Refusal::NotAdmitted { node, reason });
@@ -65,6 +66,7 @@ impl Step<'_> {
             is_doubtful: false,
             price: None,
             is_outdated: false,
+            since: self.now.monotonic,
         };
         self.try_issue(request, Box::new(routed))
     }
@@ -92,6 +94,7 @@ impl Step<'_> {
         if Trust::of(&record.transaction.footprint) != trust {
             trust.give_to(&mut record.transaction);
         }
+        routed.since = self.now.monotonic;
         self.issue(routed.route, &routed.record);
         self.root.state.front.submissions.wait(hlc, request, Some(routed));
         Ok(())
@@ -184,15 +187,14 @@ impl Step<'_> {
             return;
         }
         if let Some(Submission { request, routed }) = self.root.state.front.submissions.take(hlc) {
-            let Routed {
-                record, route, price, ..
-            } = *routed.expect("another group has evaluated it");
+            let routed = routed.expect("another group has evaluated it");
+            let Routed { route, price, .. } = *routed;
             issuing.prices.extend(price.map(|price| (settlement.record, price)));
             let traces = &mut self.host.group_mut(route.home).node.state.traces;
             traces.end(node, std::slice::from_ref(&settlement), self.now.monotonic);
             // Only the first record of an id may be answered as such.
             if settlement.effective != settlement.record {
-                for repetition in self.root.state.front.take_repetitions(&record.transaction) {
+                for repetition in self.root.state.front.take_repetitions(&routed) {
                     self.reply(repetition, Reply::Settled(settlement.clone()));
                 }
             }

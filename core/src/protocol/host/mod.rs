@@ -612,10 +612,11 @@ impl Step<'_> {
                     }
                     Effect::Evaluate(batch) => {
                         assert!(batch.upto <= limit, "I-22: {} is evaluated above {limit}", batch.upto);
-                        let records = batch.records.iter().map(|(at, _)| *at);
-                        let void = records
-                            .filter(|at| !self.root.is_in_tenure(*at) && !ignores_tenure)
-                            .collect();
+                        let void = batch.records.iter().filter(|(at, record)| {
+                            !self.root.is_in_tenure(*at) && !ignores_tenure
+                                || layout.voids(at.hlc, self.root.seating_at(at.hlc), &record.transaction.footprint)
+                        });
+                        let void = void.map(|(at, _)| *at).collect();
                         self.out.tasks.push((group.id, Task::Evaluate { batch, void }));
                     }
                     Effect::Halt { why } => self.out.effects.push(Effect::Halt {

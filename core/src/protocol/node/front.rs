@@ -75,15 +75,17 @@ impl Front {
         }
     }
 
-    /// Removes the requests that are held back and only repeat this transaction.
-    pub(crate) fn take_repetitions(&mut self, of: &Transaction) -> Vec<RequestId> {
-        let mut requests = Vec::new();
+    /// Removes the requests that only repeat this transaction, and were held back when it was
+    /// issued.
+    pub(crate) fn take_repetitions(&mut self, issued: &Routed) -> Vec<RequestId> {
+        let (of, mut requests) = (&issued.record.transaction, Vec::new());
         self.held_back.retain(|held_back| {
             let HeldBack::Routed(request, routed) = held_back else {
                 return true;
             };
             let other = &routed.record.transaction;
-            let is_same = (other.id, &other.thunk, &other.arguments) == (of.id, &of.thunk, &of.arguments);
+            let is_same = (other.id, &other.thunk, &other.arguments) == (of.id, &of.thunk, &of.arguments)
+                && routed.since <= issued.since;
             requests.extend(is_same.then_some(*request));
             !is_same
         });

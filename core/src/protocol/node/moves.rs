@@ -75,6 +75,17 @@ impl Node {
         self.state.epochs.decrees.iter().filter_map(Decree::seating)
     }
 
+    /// The seating of the epoch in which a time lies; `None` for the first one.
+    #[inline]
+    pub(crate) fn seating_at(&self, time: Hlc) -> Option<&Seating> {
+        let mut decrees = self.state.epochs.decrees.iter();
+        decrees
+            .rfind(|decree| decree.start < time)?
+            .placement
+            .seating()
+            .map(|seating| &**seating)
+    }
+
     /// Starts the node again with nothing but its decrees, and with or without a replica. As after
     /// any restart, it issues nothing more in this epoch. `first` is the group's first membership.
     pub(crate) fn begin_anew(&mut self, first: Membership, stores: bool, ceiling: Hlc, now: Monotonic) {

@@ -407,7 +407,7 @@ impl World {
             Done::Answer(client, answer) => self.carry_out(node, Effect::Answer(client, answer)),
             Done::Ask(question) => self.carry_out(node, Effect::Ask(question)),
             Done::Dump(_) if !self.edited.is_empty() => Ok(()),
-            Done::Dump(dump) => Check::Agreement.fail(format!("the digest of {node} differs at {}", dump.boundary)),
+            Done::Dump(dump) => Check::Agreement.fail(format!("the digest of {node} differs: {}", dump.text)),
         })
     }
 

@@ -7,6 +7,7 @@ use crate::id::{Epoch, GroupId, NodeId};
 use crate::protocol::node::Node;
 use crate::protocol::{Batch, Effect, LogEntry};
 use crate::time::{Hlc, Timestamp};
+use crate::transaction::Record;
 
 impl Look<'_> {
     /// Invariant I-20: a new record lies above the promises of its host in all groups.
@@ -91,8 +92,18 @@ impl Look<'_> {
         })
     }
 
+    fn breaks_late_rules(&mut self, time: Hlc, record: &Record) -> bool {
+        self.map_at(time);
+        let epoch = self.root.epochs.iter().rfind(|epoch| epoch.start < time);
+        let seating = epoch.and_then(|epoch| epoch.membership.placement.seating());
+        self.groups
+            .layout
+            .voids(time, seating.map(|seating| &**seating), &record.transaction.footprint)
+    }
+
     /// Invariant I-22: a batch ends at or below the root watermark, and names exactly the records
-    /// outside their tenures as void. Invariant I-28: its records belong to the group.
+    /// outside their tenures, or against late rules, as void. Invariant I-28: its records belong to
+    /// the group.
     pub(super) fn on_handed(&mut self, group: GroupId, batch: &Batch, void: &[Timestamp]) {
         let limit = self.root.bound();
         self.require(batch.upto <= limit, Invariant::Tenure, || {
@@ -103,7 +114,8 @@ impl Look<'_> {
         });
         for (at, record) in &batch.records {
             let is_void = void.contains(at);
-            self.require(is_void != self.is_in_tenure(*at), Invariant::Tenure, || {
+            let counts = self.is_in_tenure(*at) && !self.breaks_late_rules(at.hlc, record);
+            self.require(is_void != counts, Invariant::Tenure, || {
                 let taken = if is_void { "void" } else { "valid" };
                 format!("takes {at} in {group} to be {taken}, against the decrees of the root group")
             });

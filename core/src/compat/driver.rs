@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::convert::release_effects;
 use super::messages::{Effect, Input};
 use crate::engine::{self, Caller, Engine, Gate, Observer, Policy, Shape, Worker};
+use crate::groups::Rule;
 use crate::id::GroupId;
 use crate::protocol::config::NodeConfig;
 use crate::protocol::host::{Host, Restart};
@@ -118,9 +119,10 @@ impl<C: Caller> Driver<C> {
         });
     }
 
-    /// [`Driver::step`] for a call that the released interface lacks.
-    pub(crate) fn call(&mut self, now: Now, caller: C, call: engine::Call, effects: &mut Vec<Effect<C>>) {
-        let input = engine::Input::Call(caller, call);
+    /// [`Driver::step`] for a call that adds late rules, which the released messages cannot express.
+    #[doc(hidden)]
+    pub fn place(&mut self, now: Now, caller: C, rules: Vec<Rule>, effects: &mut Vec<Effect<C>>) {
+        let input = engine::Input::Call(caller, engine::Call::Place(rules));
         release_effects(effects, |effects| self.0.step(&mut (), now, input, effects));
     }
 

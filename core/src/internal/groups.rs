@@ -3,8 +3,6 @@
 pub use crate::groups::implied::{implied_rules, rule_mistake};
 use std::sync::Arc;
 
-use crate::driver::{Caller, Driver, Effect};
-use crate::engine::Call;
 use crate::groups::late::check_late;
 pub use crate::groups::planted::{ChainBug, LateBug};
 use crate::groups::{Claims, Given, GroupMap, Layout, Note, Rule};
@@ -15,7 +13,7 @@ use crate::record::{Header, Route};
 use crate::replica::DiskState;
 pub use crate::replica::partition::{load_groups, save_groups};
 use crate::thunk::Registry;
-use crate::time::{Hlc, Now};
+use crate::time::Hlc;
 use crate::transaction::{Footprint, ThunkId, Transaction};
 
 /// Where a call of the program belongs.
@@ -110,11 +108,6 @@ pub fn after_decree(layout: &Arc<Layout>, decree: &Decree) -> Arc<Layout> {
 /// The map of the records at a time.
 pub fn map_at(layout: &Arc<Layout>, time: Hlc) -> &GroupMap {
     layout.at(time).map()
-}
-
-/// Asks a driver for late rules, which its released calls cannot do.
-pub fn place<C: Caller>(driver: &mut Driver<C>, now: Now, caller: C, rules: Vec<Rule>, effects: &mut Vec<Effect<C>>) {
-    driver.call(now, caller, Call::Place(rules), effects);
 }
 
 /// For how many keys a runner has to look up its own writes, if these are start values.

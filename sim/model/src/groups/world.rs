@@ -9,7 +9,7 @@ use plimsoll_core::driver::{Answer, Call, Done, Effect, Input, Question, Report,
 use plimsoll_core::executor::Checkpoint;
 use plimsoll_core::groups::{GroupId, Layout, Rule};
 use plimsoll_core::id::{NodeId, TransactionId};
-use plimsoll_core::internal::groups::{after_decree, place};
+use plimsoll_core::internal::groups::after_decree;
 use plimsoll_core::protocol::host::{News, Task};
 use plimsoll_core::protocol::message::Message;
 use plimsoll_core::protocol::node::Node;
@@ -290,7 +290,7 @@ impl World {
         self.journal.on_call(self.serial, front, Request::Place(rule.clone()));
         let (now, client, mut effects) = (self.machines[&front].now(self.now), Client(self.serial), Vec::new());
         let driver = &mut self.machine(front).running().driver;
-        place(driver, now, client, vec![rule], &mut effects);
+        driver.place(now, client, vec![rule], &mut effects);
         effects
             .into_iter()
             .try_for_each(|effect| self.carry_out(front, effect))?;

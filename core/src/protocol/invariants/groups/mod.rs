@@ -53,6 +53,7 @@ struct HostSeen {
 #[derive(Clone, Debug)]
 struct RecordSeen {
     route: Route,
+    breaks_late_rules: bool,
     /// What the first evaluator reported: a hash of the outcome, or none if it ran no thunk.
     verdict: Option<Option<u64>>,
     /// A hash of each group's contributions, by the numbers of their notes.

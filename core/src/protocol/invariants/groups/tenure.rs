@@ -114,7 +114,8 @@ impl Look<'_> {
         });
         for (at, record) in &batch.records {
             let is_void = void.contains(at);
-            let counts = self.is_in_tenure(*at) && !self.breaks_late_rules(at.hlc, record);
+            let breaks_late_rules = self.breaks_late_rules(at.hlc, record);
+            let counts = self.is_in_tenure(*at) && !breaks_late_rules;
             self.require(is_void != counts, Invariant::Tenure, || {
                 let taken = if is_void { "void" } else { "valid" };
                 format!("takes {at} in {group} to be {taken}, against the decrees of the root group")
@@ -123,6 +124,7 @@ impl Look<'_> {
                 let route = Route::of(&record.transaction, self.map_at(at.hlc));
                 let new = || RecordSeen {
                     route,
+                    breaks_late_rules,
                     verdict: None,
                     given: Vec::new(),
                     inputs: Vec::new(),

@@ -23,12 +23,13 @@ fn was_run(settlement: &Settlement) -> bool {
 }
 
 impl Look<'_> {
-    /// Whether the record at `at` is in its tenure, and is final in all its groups by now.
+    /// Whether the record at `at` is in its tenure, keeps the late rules, and is final in all its groups by now.
     fn exists(&self, at: Timestamp) -> bool {
         let holds = |group| self.watcher(group).order.has(at);
         // The observer does not see what the copy of a disk is handed.
         let seen = self.groups.records.get(&at);
-        self.is_in_tenure(at) && seen.is_none_or(|seen| seen.route.participants.iter().all(holds))
+        self.is_in_tenure(at)
+            && seen.is_none_or(|seen| !seen.breaks_late_rules && seen.route.participants.iter().all(holds))
     }
 
     /// Invariant I-23: a thunk runs only for a record that exists, and then alike in all groups.

@@ -265,3 +265,14 @@ fn a_query_runs_only_in_the_build_that_is_active_in_its_snapshot() {
     let has_both = |draw: &Draw| draw.deploys && draw.features.has_live_queries;
     sweep(some_of(1..101).map(Draw::of).filter(has_both));
 }
+
+/// Only one seed in seven has both groups and late rules.
+#[test]
+#[ignore = "a sweep of the long tier"]
+fn late_rules_hold_beside_all_features() {
+    let seeds = chosen_seeds("everything:301..601")
+        .into_iter()
+        .flat_map(|(_, seeds)| seeds);
+    let draws = seeds.map(Draw::of);
+    assert!(sweep(draws.filter(|draw| draw.has_groups && draw.features.has_late_rules)).contains_key("new-map"));
+}

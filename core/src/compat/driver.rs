@@ -119,7 +119,8 @@ impl<C: Caller> Driver<C> {
         });
     }
 
-    /// [`Driver::step`] for a call that adds late rules, which the released messages cannot express.
+    /// [`Driver::step`] for a call that adds late rules, which the released messages cannot
+    /// express.
     #[doc(hidden)]
     pub fn place(&mut self, now: Now, caller: C, rules: Vec<Rule>, effects: &mut Vec<Effect<C>>) {
         let input = engine::Input::Call(caller, engine::Call::Place(rules));

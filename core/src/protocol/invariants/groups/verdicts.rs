@@ -23,7 +23,8 @@ fn was_run(settlement: &Settlement) -> bool {
 }
 
 impl Look<'_> {
-    /// Whether the record at `at` is in its tenure, keeps the late rules, and is final in all its groups by now.
+    /// Whether the record at `at` is in its tenure, keeps the late rules, and is final in all its
+    /// groups by now.
     fn exists(&self, at: Timestamp) -> bool {
         let holds = |group| self.watcher(group).order.has(at);
         // The observer does not see what the copy of a disk is handed.

@@ -134,7 +134,8 @@ impl GroupState {
         let lacking = may_lack.then(|| code.lacking(thunk, members.iter().copied()));
         let build = Build::of(transaction);
         let present = self.present(process, members, now);
-        if build.is_some() && present.clone().all(|member| code.follows(member, build)) {
+        let may_evaluate = !code.is_foreign(build) && members.contains(&self.config.id);
+        if build.is_some() && !may_evaluate && present.clone().all(|member| code.follows(member, build)) {
             return Err(Refusal::Behind { node: self.config.id });
         }
         // As a rule all members have declared the code, so it does not matter which of them count.

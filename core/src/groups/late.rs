@@ -6,78 +6,15 @@
 
 use std::sync::Arc;
 
-use super::claim::{Claim, Mode, Region};
-use super::layout::Layout;
-use super::map::{self, GroupMap};
+use super::layout::{Layout, Remapped};
 use super::planted::LateBug;
 use super::rule::Rule;
-use super::seating::{Seating, SeatingError};
-use crate::encoding::{Decode, Encode};
-use crate::id::{Epoch, NodeId};
+use super::seating::Seating;
 use crate::key::{Key, KeyRange};
 use crate::record::Route;
 use crate::record::marks::{Mark, rules_known, rules_known_by};
 use crate::time::Hlc;
 use crate::transaction::{Footprint, Transaction};
-
-/// What a decree says of late rules.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
-pub(crate) struct LateRules {
-    /// In the order of their decrees. The list only grows.
-    pub(crate) placed: Vec<Rule>,
-    pub(crate) closed: Option<Closed>,
-}
-
-/// Ranges in which nothing is written while a node checks that they have no rows (L-1).
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
-pub(crate) struct Closed {
-    /// The first epoch in which they were closed. It tells one attempt from the next.
-    pub(crate) since: Epoch,
-    pub(crate) by: NodeId,
-    pub(crate) ranges: Vec<KeyRange>,
-}
-
-/// How a layout has come to its map.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Remapped {
-    /// The map holds above this, and that of `before` up to it.
-    since: Hlc,
-    before: Arc<Layout>,
-    /// All late rules so far, and the ranges whose placement they have changed.
-    rules: Vec<Rule>,
-    ranges: Vec<KeyRange>,
-}
-
-/// Checks that these can be late rules among so many groups.
-pub(crate) fn check_late(rules: &[Rule], groups: usize) -> Result<(), SeatingError> {
-    for Rule { range, target } in rules {
-        let range = range.of_users();
-        map::check(&range, target, groups as u32).map_err(|error| SeatingError::NotPlaced(error.to_string()))?;
-        if map::has_own_tables(&range) {
-            let start = range.start();
-            return Err(SeatingError::NotPlaced(format!(
-                "the keys from {start} include Plimsoll's own tables; name single tables or a narrower range"
-            )));
-        }
-    }
-    Ok(())
-}
-
-impl Closed {
-    /// Whether a record with this footprint could write a key of the ranges.
-    pub(crate) fn may_be_written_by(&self, footprint: &Footprint, map: &GroupMap) -> bool {
-        let claims = Vec::from_iter(Claim::all_in(footprint).filter(|claim| claim.mode != Mode::Reads));
-        let is_claimed = |range: &KeyRange| {
-            claims.iter().any(|claim| match &claim.region {
-                Region::Partition(_) => map.has_partitions(range),
-                Region::Prefix(prefix) => !range.within(&KeyRange::prefix(prefix.clone())).is_empty(),
-            })
-        };
-        let is_named = |range: &KeyRange| footprint.writes.iter().any(|key| range.contains(key));
-        Mark::among(&footprint.reads).any(|mark| matches!(mark, Mark::Open(_)))
-            || self.ranges.iter().any(|range| is_named(range) || is_claimed(range))
-    }
-}
 
 impl Layout {
     /// The late rules that its map follows.
@@ -89,7 +26,7 @@ impl Layout {
     ///
     /// # Panics
     ///
-    /// The rules have not been [checked](check_late).
+    /// The rules have not been [checked](super::seating::check_late).
     pub(crate) fn remapped(self: Arc<Self>, since: Hlc, rules: &[Rule]) -> Arc<Self> {
         let Some(new) = rules.get(self.late_rules().len()..).filter(|new| !new.is_empty()) else {
             return self;

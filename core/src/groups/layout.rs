@@ -5,16 +5,17 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::late::{LateRules, Remapped, check_late};
+use super::decreed::LateRules;
 use super::map::{GroupMap, GroupsError};
 use super::planted::{ChainBug, GroupBug, LateBug};
 use super::rule::Rule;
-use super::seating::Seating;
+use super::seating::{Seating, check_late};
 use super::set::GroupSet;
 use crate::codec;
 use crate::id::{GenesisId, GroupId, NodeId};
-use crate::key::Value;
+use crate::key::{KeyRange, Value};
 use crate::limits::MEMBERS_MAX;
+use crate::time::Hlc;
 
 /// The groups of a cluster: their keys and their members. All nodes begin with the same layout.
 ///
@@ -34,6 +35,17 @@ pub struct Layout {
     bug: Option<GroupBug>,
     pub(crate) chain_bug: Option<ChainBug>,
     pub(crate) late_bug: Option<LateBug>,
+}
+
+/// How a layout has come to its map.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Remapped {
+    /// The map holds above this, and that of `before` up to it.
+    pub(super) since: Hlc,
+    pub(super) before: Arc<Layout>,
+    /// All late rules so far, and the ranges whose placement they have changed.
+    pub(super) rules: Vec<Rule>,
+    pub(super) ranges: Vec<KeyRange>,
 }
 
 impl Layout {

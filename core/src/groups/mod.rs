@@ -7,9 +7,10 @@
 mod claim;
 mod claims;
 mod contribution;
+pub(crate) mod decreed;
 mod forget;
 pub(crate) mod implied;
-pub(crate) mod late;
+mod late;
 mod layout;
 mod map;
 mod marking;
@@ -17,7 +18,7 @@ mod note;
 mod pairs;
 pub(crate) mod planted;
 mod rule;
-mod seating;
+pub(crate) mod seating;
 mod set;
 
 pub use crate::id::GroupId;

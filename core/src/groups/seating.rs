@@ -9,7 +9,9 @@ use bincode::de::Decoder;
 use bincode::enc::Encoder;
 use bincode::error::{DecodeError, EncodeError};
 
-use super::late::{LateRules, check_late};
+use super::decreed::LateRules;
+use super::map;
+use super::rule::Rule;
 use crate::encoding::{Decode, Encode};
 use crate::id::{GroupId, NodeId};
 use crate::limits::{GROUPS_MAX, MEMBERS_MAX};
@@ -127,6 +129,21 @@ pub enum SeatingError {
     /// Late rules are not possible, for this reason.
     #[error("the rules were not added: {0}")]
     NotPlaced(String),
+}
+
+/// Checks that these can be late rules among so many groups.
+pub(crate) fn check_late(rules: &[Rule], groups: usize) -> Result<(), SeatingError> {
+    for Rule { range, target } in rules {
+        let range = range.of_users();
+        map::check(&range, target, groups as u32).map_err(|error| SeatingError::NotPlaced(error.to_string()))?;
+        if map::has_own_tables(&range) {
+            let start = range.start();
+            return Err(SeatingError::NotPlaced(format!(
+                "the keys from {start} include Plimsoll's own tables; name single tables or a narrower range"
+            )));
+        }
+    }
+    Ok(())
 }
 
 impl Seating {

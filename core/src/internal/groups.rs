@@ -3,8 +3,8 @@
 pub use crate::groups::implied::{implied_rules, rule_mistake};
 use std::sync::Arc;
 
-use crate::groups::late::check_late;
 pub use crate::groups::planted::{ChainBug, LateBug};
+use crate::groups::seating::check_late;
 use crate::groups::{Claims, Given, GroupMap, Layout, Note, Rule};
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Key, Value};

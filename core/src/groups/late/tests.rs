@@ -2,8 +2,10 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::codec::{decode_plain, encode_plain};
-use crate::groups::Forget;
-use crate::id::GroupId;
+use crate::groups::claim::{Claim, Mode, Region};
+use crate::groups::decreed::{Closed, LateRules};
+use crate::groups::{Forget, GroupMap};
+use crate::id::{Epoch, GroupId, NodeId};
 use crate::time::at;
 
 fn range(first: u8, end: u8) -> KeyRange {

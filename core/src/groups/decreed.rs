@@ -1,4 +1,4 @@
-//! What a decree says of late rules: those that hold, and the ranges that are closed for further ones.
+//! What a decree says of late rules: those that hold, and the ranges that are closed for more.
 
 use super::claim::{Claim, Mode, Region};
 use super::map::GroupMap;

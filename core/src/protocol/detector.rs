@@ -179,7 +179,7 @@ impl Detector {
             }
             if is_put_out {
                 signs.outings.push(now);
-                signs.rests_from = now;
+                (signs.rests_from, signs.is_unheard) = (now, *node != self.own);
             }
         }
         self.renew(liveness, membership, now);
@@ -436,9 +436,10 @@ impl Detector {
             // The root group makes a node rest for long. If groups did so too, each might keep out
             // another front, and no front could issue over them.
             Some(seated) => seated.contains(&node) && rested >= signs.rest(now, profile).min(REST_MIN),
-            None => !signs.is_unheard && rested >= signs.rest(now, profile),
+            None => rested >= signs.rest(now, profile),
         };
-        self.signs.get(&node).is_some_and(is_rested)
+        let signs = self.signs.get(&node);
+        signs.is_some_and(|signs| !signs.is_unheard && is_rested(signs))
     }
 
     /// The members that were removed from the coordinators within the last ten minutes and do not

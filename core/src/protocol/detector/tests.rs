@@ -458,3 +458,23 @@ fn a_front_that_only_other_fronts_hear_does_not_return_to_a_group() {
     process.0.on_heard(node(2), at(2000), &profile);
     assert_eq!(wish_of_group(&mut process, 2000), nodes(&[1, 2]));
 }
+
+/// A front that receives nothing goes on promising in the root group, whose epoch it still knows.
+#[test]
+fn a_removed_front_returns_to_a_group_only_once_it_knows_the_epoch() {
+    let ((mut root, group, ended), profile) = (of_process(&[1, 2]), Profile::lan());
+    let members = Membership {
+        coordinators: vec![node(1)],
+        ..ended.clone()
+    };
+    let group = group.succeed(&mut root.liveness, &ended, &members, at(0));
+    let mut process = (root, group, members);
+    for time in (10..=3000).step_by(10) {
+        for heard in [2, 4] {
+            process.0.on_heard(node(heard), at(time), &profile);
+        }
+    }
+    assert_eq!(wish_of_group(&mut process, 3000), None);
+    process.1.on_heard(&mut process.0.liveness, node(2), at(3000), &profile);
+    assert_eq!(wish_of_group(&mut process, 3000), nodes(&[1, 2]));
+}

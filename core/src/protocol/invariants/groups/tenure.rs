@@ -130,9 +130,14 @@ impl Look<'_> {
                     inputs: Vec::new(),
                 };
                 self.groups.records.entry(*at).or_insert_with(new);
-                self.require(is_void || route.participants.contains(group), Invariant::Owner, || {
-                    format!("evaluates {at} in {group}, which has no part in {route:?}")
-                });
+                // A front that has lost its tenure may have missed a change of the map.
+                let changed = self.groups.layout.next_change_above(Hlc::ZERO);
+                let is_of_old_map = breaks_late_rules || is_void && changed.is_some_and(|changed| changed < at.hlc);
+                self.require(
+                    is_of_old_map || route.participants.contains(group),
+                    Invariant::Owner,
+                    || format!("evaluates {at} in {group}, which has no part in {route:?}"),
+                );
             }
         }
     }

@@ -114,7 +114,7 @@ pub(crate) fn run_with(
     let topology = scenario.check()?;
     let mut world = world(scenario, &topology, Seed(seed), options.features)?;
     prepare(&mut world);
-    let stalls = world.note_stalls();
+    let (stalls, commits) = (world.note_stalls(), world.note_commits());
 
     #[allow(
         clippy::disallowed_methods,
@@ -132,7 +132,8 @@ pub(crate) fn run_with(
     let wall_seconds = begin.elapsed().as_secs_f64();
 
     let final_reads_unanswered = fleet.final_reads_unanswered();
-    let recorder = fleet.into_recorder();
+    let mut recorder = fleet.into_recorder();
+    recorder.commits = commits.take();
     let finals = up_to_date(finals, &outcome.ending);
     let mut verdicts = judge::judge(scenario, &outcome, &recorder, final_reads_unanswered, finals);
     if options.fails_on_stall {

@@ -57,7 +57,7 @@ pub(crate) fn judge_by(
         // A client that is cut off until the end may never get an answer.
         checks = checks.without("liveness");
     }
-    let mut verdicts = checks.run(&Observed {
+    let mut verdicts = checks.with_commits(recorder.commits.clone()).run(&Observed {
         history: &recorder.history,
         replicas: &run.replicas,
         watermarks: &run.watermarks,

@@ -302,6 +302,11 @@ impl<C: Clients> World<C> {
         self.outside.positions.get_or_insert_default().clone()
     }
 
+    /// Returns a map that the run fills with the transactions that any replica commits.
+    pub(crate) fn note_commits(&self) -> outside::Commits {
+        self.outside.commits.clone()
+    }
+
     /// Makes the nodes declare their tables and wake failed jobs, as those of a cluster do.
     pub(crate) fn keep_up_tables(&mut self) {
         self.keeps_up = true;

@@ -51,6 +51,9 @@ pub(crate) type Noted = Rc<RefCell<BTreeMap<Timestamp, Transaction>>>;
 /// The id of each record that any replica has evaluated, shared with the owner of a world.
 pub(crate) type Positions = Rc<RefCell<BTreeMap<Timestamp, TransactionId>>>;
 
+/// Where each transaction has taken effect, shared with the owner of a world.
+pub(crate) type Commits = Rc<RefCell<BTreeMap<TransactionId, Timestamp>>>;
+
 /// Everything outside the nodes.
 pub(super) struct Outside {
     /// Answers on their way to the client with live queries.
@@ -97,6 +100,7 @@ pub(super) struct Outside {
     /// Where to note the transactions that nodes submit by themselves, or mark with a build.
     pub(super) of_schedule: Option<Noted>,
     pub(super) positions: Option<Positions>,
+    pub(super) commits: Commits,
     /// The node whose memory is faulty.
     pub(super) faulty_memory: Option<FaultyMemory>,
     pub(super) poison_call: Option<Rc<PoisonCall>>,
@@ -178,6 +182,7 @@ impl Outside {
             distort: None,
             of_schedule: None,
             positions: None,
+            commits: Commits::default(),
             faulty_memory: None,
             poison_call: None,
             for_subscriber: Vec::new(),

@@ -93,10 +93,15 @@ impl Host {
     /// Notes the transactions that the worker reports.
     pub(super) fn note_evaluated(&mut self, report: &Report, outside: &Outside) {
         // A trail is lost with a snapshot, so the positions are also noted outside the machine.
-        let positions = outside.positions.as_ref().filter(|_| self.is_of_cluster(outside));
+        let is_of_cluster = self.is_of_cluster(outside);
+        let positions = outside.positions.as_ref().filter(|_| is_of_cluster);
         let noted = |settlement: &Settlement| {
             if let Some(positions) = positions {
                 positions.borrow_mut().entry(settlement.record).or_insert(settlement.id);
+            }
+            if is_of_cluster && matches!(settlement.outcome, Outcome::Committed(_)) {
+                let mut commits = outside.commits.borrow_mut();
+                commits.entry(settlement.id).or_insert(settlement.effective);
             }
             EvaluatedTransaction {
                 timestamp: settlement.record,

@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use plimsoll::id::TransactionId;
+use plimsoll::time::Timestamp;
+
 use super::witness::witness_beside;
 use super::{
     FinalCounters, ReplicaTrace, Verdict, WatermarkSample, causal_reverse, counter_sums, list_append, liveness,
@@ -70,6 +73,7 @@ pub struct Checks {
     workload: Workload,
     skipped: BTreeSet<&'static str>,
     hooks: BTreeMap<&'static str, Hook>,
+    commits: BTreeMap<TransactionId, Timestamp>,
 }
 
 impl Checks {
@@ -82,7 +86,15 @@ impl Checks {
             workload,
             skipped: BTreeSet::new(),
             hooks: BTreeMap::new(),
+            commits: BTreeMap::new(),
         }
+    }
+
+    /// Tells `witness` where the system claims to have committed each transaction. That can decide
+    /// a history with many unsure operations. A wrong claim leaves it undecided.
+    pub fn with_commits(mut self, commits: BTreeMap<TransactionId, Timestamp>) -> Self {
+        self.commits = commits;
+        self
     }
 
     /// Adds a check, or replaces the one of the same name.
@@ -132,7 +144,7 @@ impl Checks {
             Workload::Transfer { accounts } => accounts,
             _ => &BTreeMap::new(),
         };
-        run("witness", &|| witness_beside(history, counters, observed.replicas));
+        run("witness", &|| witness_beside(history, counters, &self.commits));
         if !observed.replicas.is_empty() {
             run("replica-agreement", &|| replica_agreement(observed.replicas));
         }

@@ -11,10 +11,10 @@ mod model;
 
 use std::collections::BTreeMap;
 
+use plimsoll::id::TransactionId;
 use plimsoll::time::Timestamp;
 
 use self::model::{Model, UnsureOperation};
-use super::ReplicaTrace;
 use super::operation::{Operation, Operations, Recency, Status};
 use super::verdict::{Accusations, Verdict};
 use crate::history::History;
@@ -48,12 +48,16 @@ pub fn witness(history: &History) -> Verdict {
 ///
 /// *Cost*: linear in the history, apart from sorting and look-ups.
 pub fn witness_from(history: &History, counters: &BTreeMap<u64, i64>) -> Verdict {
-    witness_beside(history, counters, &[])
+    witness_beside(history, counters, &BTreeMap::new())
 }
 
-/// [`witness_from`], which may take the places of unsure operations from what `replicas` have
-/// evaluated. They need not be trusted: any order that explains every read is a proof.
-pub(super) fn witness_beside(history: &History, counters: &BTreeMap<u64, i64>, replicas: &[ReplicaTrace]) -> Verdict {
+/// [`witness_from`], which may take the places of unsure operations from `commits`. They need not
+/// be trusted: any order that explains every read is a proof.
+pub(super) fn witness_beside(
+    history: &History,
+    counters: &BTreeMap<u64, i64>,
+    commits: &BTreeMap<TransactionId, Timestamp>,
+) -> Verdict {
     let operations = Operations::of(history);
     let mut accusations = Accusations::default();
     for malformed in &operations.malformed {
@@ -91,7 +95,7 @@ pub(super) fn witness_beside(history: &History, counters: &BTreeMap<u64, i64>, r
     unique_timestamps(&operations, &claims, &mut accusations);
 
     let undecided = replay(&operations, &claims, &floors, counters, &mut accusations);
-    if undecided > 0 && accusations.is_empty() && !is_explained_by(replicas, &operations, claims, &floors, counters) {
+    if undecided > 0 && accusations.is_empty() && !is_explained_by(commits, &operations, claims, &floors, counters) {
         return Verdict::Unknown {
             why: "reads of counters lie within bounds, but which of the many unsure additions they saw cannot be told"
                 .to_owned(),
@@ -243,23 +247,18 @@ fn replay(
     model.undecided()
 }
 
-/// Whether every read is explained if each unsure operation took effect where a replica first
-/// evaluated its id, and otherwise not at all.
+/// Whether every read is explained if each unsure operation took effect at its place in `commits`,
+/// and otherwise not at all.
 fn is_explained_by(
-    replicas: &[ReplicaTrace],
+    commits: &BTreeMap<TransactionId, Timestamp>,
     operations: &Operations<'_>,
     mut claims: Vec<(Place, u32)>,
     floors: &[Option<(Place, u32)>],
     counters: &BTreeMap<u64, i64>,
 ) -> bool {
-    let mut first = BTreeMap::new();
-    for one in replicas.iter().flat_map(|replica| &replica.evaluated) {
-        let known = first.entry(one.id).or_insert(one.timestamp);
-        *known = one.timestamp.min(*known);
-    }
     for (number, operation) in operations.list.iter().enumerate() {
         let unsure = operation.id.filter(|_| operation.status == Status::Info);
-        if let Some(&timestamp) = unsure.and_then(|id| first.get(&id)) {
+        if let Some(&timestamp) = unsure.and_then(|id| commits.get(&id)) {
             let place = Place {
                 timestamp,
                 is_read: false,

@@ -301,17 +301,18 @@ fn only_the_first_of_many_violations_are_shown() {
 }
 
 #[test]
-fn many_unsure_additions_are_decided_only_by_a_trace_that_explains_the_reads() {
+fn many_unsure_additions_are_decided_only_by_commits_that_explain_the_reads() {
     let unsure = |amount: i64| ok(0, 1, vec![add(1, amount)]).id(amount as u128).phase(Phase::Info);
     let mut operations = Vec::from_iter((1..=20).map(unsure));
     operations.push(ok(2, 3, vec![counter(1, 14)]).at(10));
     let history = history(&operations);
     let judge = |evaluated: &[u64]| {
-        let observed = Observed {
-            replicas: &[replica(1, evaluated)],
-            ..Observed::history(&history)
-        };
-        Checks::new(Workload::Mixed).run(&observed).remove("witness").unwrap()
+        let commits = replica(1, evaluated)
+            .evaluated
+            .into_iter()
+            .map(|one| (one.id, one.timestamp));
+        let checks = Checks::new(Workload::Mixed).with_commits(commits.collect());
+        checks.run(&Observed::history(&history)).remove("witness").unwrap()
     };
     assert_eq!(judge(&[5, 9, 12]), Verdict::Pass);
     for other in [&[5, 8][..], &[14]] {

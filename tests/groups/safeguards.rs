@@ -165,16 +165,9 @@ async fn a_cluster_that_was_killed_under_load_is_rebuilt_on_fewer_nodes_with_all
         () = until("transfers commit", async || acknowledged.get() > 200) => {}
     }
     drop(nodes);
-    // A dropped node holds its directory until a call of its own upkeep ends, which without a
-    // majority takes the whole deadline.
+    // On a loaded machine a dropped node can hold its directory for longer than a rebuild waits.
     let is_free = |node| FolderDisk::open(cluster.folder.join(format!("node-{node}"))).is_ok();
-    let ended = async {
-        while !(1..=6).all(is_free) {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    let ended = tokio::time::timeout(2 * crate::loopback::PATIENCE, ended);
-    ended.await.expect("the nodes have ended");
+    until("the nodes have ended", async || (1..=6).all(is_free)).await;
     let rebuilt = rebuild(&cluster, &[2, 3, 4, 6], 3).unwrap();
     assert_eq!((rebuilt.groups_without_majority, rebuilt.torn), (vec![], vec![]));
     let nodes = open(&cluster, 1..=3).await;

@@ -186,3 +186,16 @@ async fn strict_pages_by_an_index_are_whole_and_current_beside_a_writer() {
     };
     tokio::join!(writing, reading(&client), reading(&client), reading(&nodes[2]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dropped_node_frees_its_directory_while_it_waits_to_declare_a_table() {
+    let cluster = Cluster::new("table-dropped-node", 3);
+    let builder = cluster.node(1, cluster.credentials(Some(1))).table(PLAIN);
+    let alone = builder.deadline(Duration::from_secs(3600)).open().await.unwrap();
+    // Without a majority, its own calls stay unanswered.
+    let ready = tokio::time::timeout(Duration::from_secs(2), alone.table_ready("members")).await;
+    assert!(ready.is_err(), "{ready:?}");
+    drop(alone);
+    let is_free = async || plimsoll::store::disk::FolderDisk::open(cluster.folder.join("node-1")).is_ok();
+    until("the directory is free", is_free).await;
+}

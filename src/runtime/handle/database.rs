@@ -8,6 +8,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::Instrument;
 
@@ -48,6 +49,9 @@ pub struct Plimsoll {
     pub(super) is_impatient: bool,
     /// The fields that the arguments of its one call have lost, if they came in JSON.
     pub(super) ignored: Option<Arc<Ignored>>,
+    /// The tasks of a node that make calls of their own. They end with the user's last handle, or
+    /// such a call would keep the node running until its deadline.
+    pub(super) _chores: Option<Arc<JoinSet<()>>>,
 }
 
 /// A transaction that took effect.
@@ -101,6 +105,15 @@ impl Plimsoll {
             client: None,
             is_impatient: false,
             ignored: None,
+            _chores: None,
+        }
+    }
+
+    /// Lets these tasks run for as long as this handle or a clone of it exists.
+    pub(crate) fn with_chores(self, chores: JoinSet<()>) -> Self {
+        Self {
+            _chores: Some(Arc::new(chores)),
+            ..self
         }
     }
 

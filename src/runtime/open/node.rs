@@ -392,9 +392,10 @@ impl NodeBuilder {
             database.shutdown().await;
             return Err(error);
         }
-        tasks.spawn(super::failed_builds::retry(Arc::downgrade(&database.shared)));
-        tasks.spawn(tables::keep_up(Arc::downgrade(&database.shared)));
-        Ok(database)
+        let mut chores = tokio::task::JoinSet::new();
+        chores.spawn(super::failed_builds::retry(Arc::downgrade(&database.shared)));
+        chores.spawn(tables::keep_up(Arc::downgrade(&database.shared)));
+        Ok(database.with_chores(chores))
     }
 }
 

@@ -56,3 +56,21 @@ async fn a_node_that_missed_more_than_a_snapshot_takes_one_and_is_not_ready_befo
     );
     assert_ne!(back.replicas().await[0].counters.snapshots_installed, 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_cluster_of_one_member_is_not_behind() {
+    let cluster = Cluster::begun("alone-and-idle", 1, 1, crate::shape::cluster(1));
+    let alone = node(&cluster, 1).await;
+    fill(&alone, "row/", 1, 1).await;
+    let serves_with_an_old_bound = async {
+        loop {
+            let status = alone.replicas().await.remove(0);
+            let lag_ms = status.now.unix_millis().saturating_sub(status.evaluated.unix_millis());
+            if lag_ms > 4000 && status.standing == Standing::Serving {
+                break;
+            }
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(PATIENCE, serves_with_an_old_bound).await.unwrap();
+}

@@ -126,7 +126,7 @@ impl<C> Inspection<'_, C> {
             sync_wait_ms: self.vitals.sync_wait(self.log, now).as_millis() as u64,
             unheard: node.unheard(UNHEARD_AFTER, now.monotonic),
             clocks_apart_ms: node.clocks_apart_ms(now).into_map(),
-            idle_lag_ms: node.idle_lag(now.monotonic).as_millis() as u64,
+            idle_lag_ms: Vitals::idle_lag(self.cx, now).as_millis() as u64,
         }
     }
 

@@ -1,8 +1,9 @@
 //! Whether a replica has lately been able to commit and read, and what it tells its callers if not.
 //!
 //! Evaluation follows the cluster's time even without transactions, by the same way that a commit
-//! takes. So its lag, and the wait for a sync, show what a caller would meet. Tests:
-//! `tests/recovery/health.rs`, and `outages` in the simulator.
+//! takes. So its lag, and the wait for a sync, show what a caller would meet. Only a node without
+//! peers stands still between calls. Tests: `tests/recovery/health.rs`, and `outages` in the
+//! simulator.
 
 use std::time::Duration;
 
@@ -32,6 +33,8 @@ pub(crate) struct Vitals {
     /// A mark that is not durable yet, and when that was first seen.
     awaited: Option<(SyncMark, Monotonic)>,
     turns_away: bool,
+    /// Whether it [stood still](stands_still) in the last step, and so was on time until this one.
+    stood_still: bool,
 }
 
 impl Vitals {
@@ -46,6 +49,14 @@ impl Vitals {
         awaited.map_or(Duration::ZERO, |(_, since)| now.monotonic.since(since))
     }
 
+    /// How much lag the lack of traffic explains.
+    pub(crate) fn idle_lag(cx: &Context, now: Now) -> Duration {
+        match stands_still(cx) {
+            true => lag_of(cx, cx.root.evaluated(), now),
+            false => cx.root.idle_lag(now.monotonic),
+        }
+    }
+
     pub(crate) fn has_hung_disk(&self, log: &Durability, now: Now) -> bool {
         self.sync_wait(log, now) >= HANGS_AFTER
     }
@@ -53,7 +64,7 @@ impl Vitals {
     /// By how much the replica is behind, if it is.
     pub(crate) fn behind_by(&self, cx: &Context, log: &Durability, now: Now) -> Option<Duration> {
         let ((slowest, lag), wait) = (slowest(cx, now), self.sync_wait(log, now));
-        let was_on_time = self.on_time_at.is_some_and(|at| now.monotonic.since(at) < GRACE);
+        let was_on_time = self.stood_still || self.on_time_at.is_some_and(|at| now.monotonic.since(at) < GRACE);
         let is_behind = wait >= HANGS_AFTER || !was_on_time && !is_on_time(cx, now);
         // A replica that has evaluated nothing lags by the age of its process, and not since 1970.
         let age = now.monotonic.since(Monotonic(0));
@@ -63,6 +74,9 @@ impl Vitals {
 
     /// Returns whether the replica has just begun to turn callers away.
     pub(crate) fn tend(&mut self, cx: &Context, log: &Durability, now: Now) -> bool {
+        if std::mem::replace(&mut self.stood_still, stands_still(cx)) {
+            self.on_time_at = Some(now.monotonic);
+        }
         if now.monotonic < self.look_at && !self.turns_away {
             return false;
         }
@@ -102,5 +116,12 @@ fn slowest(cx: &Context, now: Now) -> (&Node, Duration) {
 }
 
 fn is_on_time(cx: &Context, now: Now) -> bool {
-    slowest(cx, now).1 <= cx.root.suspect_after() + GRACE
+    stands_still(cx) || slowest(cx, now).1 <= cx.root.suspect_after() + GRACE
+}
+
+/// Whether the node has no peers, and has evaluated all that was asked of it.
+fn stands_still(cx: &Context) -> bool {
+    let has_reached =
+        |bound| cx.root.evaluated() >= bound && cx.host.nodes().all(|(_, node)| node.evaluated() >= bound);
+    cx.root.final_promise().is_some_and(has_reached)
 }

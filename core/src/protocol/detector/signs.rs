@@ -23,9 +23,9 @@ pub(super) struct Signs {
     /// Whether it has resigned. Then its stream will not grow again, and it holds back no other
     /// node.
     pub(super) has_resigned: bool,
-    /// Whether it has given no sign in this group since it was removed, or since this process began
-    /// without it as a coordinator. It may be dead, or be heard in other groups and not know this
-    /// one's epoch. It would then stall every epoch in which it coordinates.
+    /// Whether it has given no sign in this group since it was removed or, in the root group, since
+    /// this process began without it as a coordinator. It may be dead, or be heard in other groups
+    /// and not know this one's epoch. It would then stall every epoch in which it coordinates.
     pub(super) is_unheard: bool,
     /// No earlier time counts as its rest.
     pub(super) rests_from: Monotonic,

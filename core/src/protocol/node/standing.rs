@@ -221,6 +221,12 @@ impl Node {
         self.process.pacing.idle_lag(now, &self.state.config.profile)
     }
 
+    /// The promise of a node without peers, if no request waits for a higher one.
+    pub(crate) fn final_promise(&self) -> Option<Hlc> {
+        let is_final = self.state.links.schedule.is_alone() && !self.state.epochs.is_promise_awaited();
+        is_final.then(|| self.state.epochs.period.promised())?
+    }
+
     /// How long a node may be silent at present.
     pub(crate) fn suspect_after(&self) -> Duration {
         self.state.config.profile.suspect_after

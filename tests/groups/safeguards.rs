@@ -169,6 +169,8 @@ async fn a_cluster_that_was_killed_under_load_is_rebuilt_on_fewer_nodes_with_all
     let is_free = |node| FolderDisk::open(cluster.folder.join(format!("node-{node}"))).is_ok();
     until("the nodes have ended", async || (1..=6).all(is_free)).await;
     let rebuilt = rebuild(&cluster, &[2, 3, 4, 6], 3).unwrap();
+    let again = rebuild(&cluster, &[1, 2, 3], 3).unwrap_err().to_string();
+    assert!(again.contains("start it once"), "{again}");
     assert_eq!((rebuilt.groups_without_majority, rebuilt.torn), (vec![], vec![]));
     let nodes = open(&cluster, 1..=3).await;
     let accounts = nodes[0].submit(&audit(99)).await.unwrap().output;

@@ -144,7 +144,7 @@ fn layout_for(
         return Err(directories.fault(
             kept,
             "it has groups, so a cluster can only be rebuilt as a cluster, and an embedded database as an embedded \
-             one, unless you give `--groups` and the rules of placement again",
+             one, unless `plimsoll rebuild` gets `--groups` and the rules of placement again",
         ));
     }
     let Some(old) = &kept.layout else { return Ok(None) };

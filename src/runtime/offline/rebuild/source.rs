@@ -29,17 +29,18 @@ struct Database {
 }
 
 fn open(folder: &Path, number: usize) -> Result<(Source, Database), OpenError> {
-    let no_replica = || OpenError::NoReplica {
-        folder: folder.to_owned(),
-    };
     if !has_replica(folder) {
-        return Err(no_replica());
+        let folder = folder.to_owned();
+        return Err(OpenError::NoReplica { folder });
     }
     let first = first_format::Log::read(folder)?;
     let disk: Arc<dyn Disk> = Arc::new(folder_when_free(folder)?);
     check_knows_groups(folder, &*disk)?;
     let layout = load_layout(&*disk)?;
-    let identity = Identity::load(&*disk)?.ok_or_else(no_replica)?;
+    let identity = Identity::load(&*disk)?.ok_or_else(|| OpenError::NotRebuilt {
+        folder: folder.to_owned(),
+        reason: "it comes from a rebuild or a recovery, and has not run since; start it once, or give the original directories".to_owned(),
+    })?;
     let genesis = match (Genesis::load(&*disk)?, embedding(folder)) {
         (None, Some(above)) => Genesis::load(&folder_when_free(above)?)?,
         (genesis, _) => genesis,

@@ -136,7 +136,7 @@ impl<T: Transport> Replica<T> {
 
     /// Takes in the calls that wait, as one input. Returns whether more may wait.
     fn take_calls(&mut self, inlet: &mut Receiver<(Caller, Call)>, context: &mut Context<'_>) -> bool {
-        let mut calls = Vec::new();
+        let mut calls = Vec::with_capacity(inlet.len().min(INPUTS_AT_ONCE));
         while !self.has_halted && calls.len() < INPUTS_AT_ONCE {
             let room = INPUTS_AT_ONCE - calls.len();
             if let Poll::Pending | Poll::Ready(0) = inlet.poll_recv_many(context, &mut calls, room) {

@@ -316,3 +316,34 @@ fn direction_counts_for_what_is_left_of_a_range() {
     assert_eq!((rest.limit, rest.direction), (3, Direction::Backward));
     assert!(rest.range.contains(&key(6)) && !rest.range.contains(&key(7)));
 }
+
+#[test]
+fn once_the_first_piece_of_a_snapshot_is_taken_all_that_may_be_under_way_are_sent() {
+    use crate::handoff::{PIECES_IN_FLIGHT, SnapshotRequest};
+    let mut bench = Bench::new();
+    for number in 0..40 {
+        bench.put(
+            Duration::from_millis(1),
+            vec![(key(number), Value::new(vec![number; VALUE_BYTES_MAX]))],
+        );
+    }
+    let (shared, mut pieces) = (bench.worker.shared(), crate::engine::state::pieces::Pieces::default());
+    let may_push = &shared.pipeline().damage.may_push;
+    may_push.store(true, std::sync::atomic::Ordering::Relaxed);
+    let mut serve = |bound, cursor| {
+        let (epoch, above) = (crate::id::Epoch::FIRST, Hlc::ZERO);
+        let request = SnapshotRequest {
+            epoch,
+            above,
+            bound,
+            cursor,
+        };
+        pieces.serve(&shared, NodeId::new(2), request).unwrap()
+    };
+    let [first] = &serve(None, Vec::new())[..] else {
+        panic!("the first piece goes alone")
+    };
+    let first = executor::Chunk::from_bytes(first).unwrap();
+    let rest = serve(Some(first.heading().bound), first.next().unwrap().to_bytes());
+    assert_eq!(rest.len(), PIECES_IN_FLIGHT);
+}

@@ -24,7 +24,8 @@ pub(crate) struct Pieces(BTreeMap<NodeId, Flight>);
 struct Flight {
     sent: VecDeque<Start>,
     next: Option<Start>,
-    /// It grows with each acknowledged piece, so a transfer that is turned down wastes one.
+    /// The first piece goes alone, so a transfer that is turned down wastes one. Then all go at
+    /// once, since each further step would cost a distant node a round trip.
     window: usize,
 }
 
@@ -53,7 +54,7 @@ impl Pieces {
             Some(0) if flight.sent.len() > 1 => return Ok(Vec::from_iter(read(asked)?)),
             Some(taken @ 1..) if damage.may_push.load(Ordering::Relaxed) => {
                 flight.sent.drain(..taken);
-                flight.window = (flight.window + taken).min(PIECES_IN_FLIGHT);
+                flight.window = PIECES_IN_FLIGHT;
             }
             _ => {
                 *flight = Flight {

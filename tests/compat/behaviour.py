@@ -79,6 +79,7 @@ class Release:
             "CARGO_MANIFEST_DIR": str(self.source / package),
             "CARGO_TARGET_TMPDIR": str(self.source / "tmp"),
             "PLIMSOLL": self.build.variables["CARGO_BIN_EXE_plimsoll"],
+            "FORUM": str(TARGET / "debug/examples/forum"),
             "CLIENT_TOOLS": str(TARGET / "clients"),
         }
         subprocess.run(command, cwd=self.source / package, env=os.environ | variables, check=True, timeout=SUITE_SECONDS_MAX)

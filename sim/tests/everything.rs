@@ -220,7 +220,7 @@ fn the_others_go_on_when_the_only_coordinator_diverges() {
 /// The only node that has run the call is lost, and its journal is among the sources.
 #[test]
 fn a_rebuild_leaves_a_voided_call_void() {
-    let counts = sweep([Draw::of(1777)]);
+    let counts = sweep([255, 485].map(Draw::of));
     assert!(counts.contains_key("evaluator-lost") && counts.contains_key("rebuild"));
 }
 

@@ -159,7 +159,7 @@ fn a_node_that_was_stopped_during_a_slow_call_becomes_ready() {
 
 #[test]
 fn the_rollback_of_a_bad_build_ends() {
-    assert!(sweep([5]).contains_key("bad-build"));
+    assert!(sweep([26, 101, 133]).contains_key("bad-build"));
 }
 
 #[test]

@@ -63,13 +63,14 @@ async fn an_idle_cluster_of_one_member_is_not_behind() {
     let alone = node(&cluster, 1).await;
     fill(&alone, "row/", 1, 1).await;
     let serves_with_an_old_bound = async {
-        // One look proves nothing: the bound may have risen while the status was put together.
-        let mut in_a_row = 0;
-        while in_a_row < 5 {
+        loop {
             let status = alone.replicas().await.remove(0);
-            let lag_ms = status.now.unix_millis().saturating_sub(status.evaluated.unix_millis());
-            let serves = lag_ms > 3000 && status.standing == Standing::Serving;
-            in_a_row = if serves { in_a_row + 1 } else { 0 };
+            if status.standing != Standing::Serving {
+                // This keeps it awake, since a sleeping node is allowed more lag anyway.
+                fill(&alone, "row/", 1, 1).await;
+            } else if status.evaluated.unix_millis() + 3000 < status.now.unix_millis() {
+                break;
+            }
             sleep(Duration::from_millis(20)).await;
         }
     };

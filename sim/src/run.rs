@@ -132,10 +132,12 @@ pub(crate) fn run_with(
     let wall_seconds = begin.elapsed().as_secs_f64();
 
     let final_reads_unanswered = fleet.final_reads_unanswered();
-    let mut recorder = fleet.into_recorder();
-    recorder.commits = commits.take();
-    let finals = up_to_date(finals, &outcome.ending);
-    let mut verdicts = judge::judge(scenario, &outcome, &recorder, final_reads_unanswered, finals);
+    let recorder = fleet.into_recorder();
+    let replicated = judge::Replicated {
+        finals: up_to_date(finals, &outcome.ending),
+        commits: commits.take(),
+    };
+    let mut verdicts = judge::judge(scenario, &outcome, &recorder, final_reads_unanswered, replicated);
     if options.fails_on_stall {
         judge::require_progress(
             &mut verdicts,

@@ -144,8 +144,6 @@ pub struct Recorder {
     pub wrong_answers_count: u64,
     /// The virtual time that is measured, in microseconds.
     measured_us: Range<u64>,
-    /// Where replicas have committed each transaction, whether or not its client has heard of it.
-    pub(crate) commits: BTreeMap<TransactionId, Timestamp>,
 }
 
 impl Recorder {
@@ -159,7 +157,6 @@ impl Recorder {
             wrong_answers: Vec::new(),
             wrong_answers_count: 0,
             measured_us,
-            commits: BTreeMap::new(),
         }
     }
 

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use plimsoll::id::TransactionId;
+use plimsoll::time::Timestamp;
 use plimsoll_workload::check::{
     Checks, FinalCounters, Observed, Verdict, Violation, causal_reverse, list_append, registers,
 };
@@ -15,6 +17,14 @@ use crate::world::{Ending, Rule, Run};
 
 /// How many violations one check of this module names. The last one says how many more there are.
 const NAMED_MAX: usize = 10;
+
+/// What the replicas say of a run, whether or not a client has heard of it.
+#[derive(Default)]
+pub(super) struct Replicated {
+    pub(super) finals: Vec<FinalCounters>,
+    /// Where each transaction was committed.
+    pub(super) commits: BTreeMap<TransactionId, Timestamp>,
+}
 
 /// Returns the verdict of each check by its name.
 ///
@@ -36,10 +46,10 @@ pub(super) fn judge(
     run: &Run,
     recorder: &Recorder,
     final_reads_unanswered: Option<usize>,
-    finals: Vec<FinalCounters>,
+    replicated: Replicated,
 ) -> BTreeMap<&'static str, Verdict> {
-    let finals = comparable(scenario, run, finals);
-    let checks = checks_of(&scenario.workload);
+    let finals = comparable(scenario, run, replicated.finals);
+    let checks = checks_of(&scenario.workload).with_commits(replicated.commits);
     judge_by(checks, scenario, run, recorder, final_reads_unanswered, &finals)
 }
 
@@ -57,7 +67,7 @@ pub(crate) fn judge_by(
         // A client that is cut off until the end may never get an answer.
         checks = checks.without("liveness");
     }
-    let mut verdicts = checks.with_commits(recorder.commits.clone()).run(&Observed {
+    let mut verdicts = checks.run(&Observed {
         history: &recorder.history,
         replicas: &run.replicas,
         watermarks: &run.watermarks,
@@ -393,7 +403,7 @@ mod tests {
             &settled_run(),
             &Recorder::new(2, 0..1),
             Some(0),
-            Vec::new(),
+            Replicated::default(),
         );
         assert!(matches!(verdicts["work"], Verdict::Unknown { .. }));
         assert!(
@@ -407,7 +417,7 @@ mod tests {
     #[test]
     fn where_progress_is_required_no_work_and_unanswered_final_reads_are_failures() {
         let failing = |scenario: &Scenario, recorder: &Recorder, unanswered| {
-            let mut verdicts = judge(scenario, &settled_run(), recorder, unanswered, Vec::new());
+            let mut verdicts = judge(scenario, &settled_run(), recorder, unanswered, Replicated::default());
             require_progress(&mut verdicts, scenario, recorder, (&[], false));
             verdicts.retain(|_, verdict| verdict.is_fail());
             Vec::from_iter(verdicts.into_keys())
@@ -438,7 +448,7 @@ mod tests {
         recorder.wrong_answers = (0..20).map(|number| format!("wrong {number}")).collect();
         recorder.wrong_answers_count = 50;
         let broken = run(settled_run().ending, vec![breach]);
-        let verdicts = judge(&scenario(""), &broken, &recorder, Some(0), Vec::new());
+        let verdicts = judge(&scenario(""), &broken, &recorder, Some(0), Replicated::default());
         assert_eq!(verdicts["nodes"].violations()[0].message, "n2 at 9 us: answered twice");
         let wrong = verdicts["answers"].violations();
         assert_eq!((wrong.len(), &wrong[9].message[..]), (10, "wrong 9 (and 40 more)"));
@@ -448,24 +458,25 @@ mod tests {
     fn a_run_that_does_not_settle_fails_unless_a_cut_never_heals() {
         let recorder = Recorder::new(2, 0..1);
         let run = run(out_of_time(), Vec::new());
-        let verdicts = judge(&scenario(""), &run, &recorder, None, Vec::new());
+        let verdicts = judge(&scenario(""), &run, &recorder, None, Replicated::default());
         assert_eq!(verdicts["settled"].violations()[0].anomaly, "not-settled");
         assert!(matches!(verdicts["final-reads"], Verdict::Unknown { .. }));
         let cut = scenario("[[faults.cut]]\nfrom = \"a\"\nto = \"b\"\n");
-        let verdicts = judge(&cut, &run, &recorder, Some(3), Vec::new());
+        let verdicts = judge(&cut, &run, &recorder, Some(3), Replicated::default());
         assert!(matches!(verdicts["settled"], Verdict::Unknown { size: 1, .. }));
         assert!(matches!(verdicts["final-reads"], Verdict::Unknown { size: 3, .. }));
         let healed = scenario("[[faults.cut]]\nfrom = \"a\"\nto = \"b\"\nuntil_s = 0.5\n");
-        assert!(judge(&healed, &run, &recorder, None, Vec::new())["settled"].is_fail());
+        assert!(judge(&healed, &run, &recorder, None, Replicated::default())["settled"].is_fail());
     }
 
     #[test]
     fn end_states_count_only_where_the_replicas_came_to_the_end_and_untouched_accounts_hold_their_start() {
-        let finals = |value| {
-            vec![FinalCounters {
+        let finals = |value| Replicated {
+            finals: vec![FinalCounters {
                 node: NodeId::new(1),
                 values: BTreeMap::from([(3, value)]),
-            }]
+            }],
+            ..Replicated::default()
         };
         let (scenario, recorder) = (scenario(""), Recorder::new(2, 0..1));
         let verdict = |run: &Run, value| judge(&scenario, run, &recorder, Some(0), finals(value))["transfer"].clone();

@@ -303,8 +303,8 @@ impl<C: Clients> World<C> {
     }
 
     /// Returns a map that the run fills with the transactions that any replica commits.
-    pub(crate) fn note_commits(&self) -> outside::Commits {
-        self.outside.commits.clone()
+    pub(crate) fn note_commits(&mut self) -> outside::Commits {
+        self.outside.commits.get_or_insert_default().clone()
     }
 
     /// Makes the nodes declare their tables and wake failed jobs, as those of a cluster do.

@@ -100,7 +100,7 @@ pub(super) struct Outside {
     /// Where to note the transactions that nodes submit by themselves, or mark with a build.
     pub(super) of_schedule: Option<Noted>,
     pub(super) positions: Option<Positions>,
-    pub(super) commits: Commits,
+    pub(super) commits: Option<Commits>,
     /// The node whose memory is faulty.
     pub(super) faulty_memory: Option<FaultyMemory>,
     pub(super) poison_call: Option<Rc<PoisonCall>>,
@@ -182,7 +182,7 @@ impl Outside {
             distort: None,
             of_schedule: None,
             positions: None,
-            commits: Commits::default(),
+            commits: None,
             faulty_memory: None,
             poison_call: None,
             for_subscriber: Vec::new(),

@@ -95,13 +95,16 @@ impl Host {
         // A trail is lost with a snapshot, so the positions are also noted outside the machine.
         let is_of_cluster = self.is_of_cluster(outside);
         let positions = outside.positions.as_ref().filter(|_| is_of_cluster);
+        let commits = outside.commits.as_ref().filter(|_| is_of_cluster);
         let noted = |settlement: &Settlement| {
             if let Some(positions) = positions {
                 positions.borrow_mut().entry(settlement.record).or_insert(settlement.id);
             }
-            if is_of_cluster && matches!(settlement.outcome, Outcome::Committed(_)) {
-                let mut commits = outside.commits.borrow_mut();
-                commits.entry(settlement.id).or_insert(settlement.effective);
+            if let (Some(commits), Outcome::Committed(_)) = (commits, &settlement.outcome) {
+                commits
+                    .borrow_mut()
+                    .entry(settlement.id)
+                    .or_insert(settlement.effective);
             }
             EvaluatedTransaction {
                 timestamp: settlement.record,

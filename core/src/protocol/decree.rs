@@ -73,6 +73,16 @@ impl Decree {
         Some((self.start, self.placement.seating()?))
     }
 
+    /// The seating of the epoch in which a time lies, by the root group's decrees in their order.
+    /// Returns `None` for the first epoch.
+    #[inline]
+    pub(crate) fn seating_at<'a>(
+        mut decrees: impl DoubleEndedIterator<Item = &'a Self>,
+        time: Hlc,
+    ) -> Option<&'a Seating> {
+        Some(decrees.rfind(|decree| decree.start < time)?.placement.seating()?)
+    }
+
     /// The last valid position in the stream of `coordinator`.
     pub fn cut_of(&self, coordinator: NodeId) -> Hlc {
         match self.cut.binary_search_by_key(&coordinator, |(node, _)| *node) {

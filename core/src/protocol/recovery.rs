@@ -353,7 +353,7 @@ impl Recovered {
     }
 
     /// The decrees that were installed, ascending.
-    pub(crate) fn decrees(&self) -> impl Iterator<Item = &Decree> {
+    pub(crate) fn decrees(&self) -> impl DoubleEndedIterator<Item = &Decree> {
         self.decrees.values()
     }
 

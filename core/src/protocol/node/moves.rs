@@ -78,12 +78,7 @@ impl Node {
     /// The seating of the epoch in which a time lies; `None` for the first one.
     #[inline]
     pub(crate) fn seating_at(&self, time: Hlc) -> Option<&Seating> {
-        let mut decrees = self.state.epochs.decrees.iter();
-        decrees
-            .rfind(|decree| decree.start < time)?
-            .placement
-            .seating()
-            .map(|seating| &**seating)
+        Decree::seating_at(self.state.epochs.decrees.iter(), time)
     }
 
     /// Starts the node again with nothing but its decrees, and with or without a replica. As after

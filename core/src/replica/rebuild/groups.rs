@@ -133,14 +133,8 @@ pub(super) fn gather(
     let mut records = BTreeMap::<_, (_, GroupSet)>::new();
     for (id, group) in &groups {
         for (at, record) in group.log.records(GroupId::ROOT) {
-            let seatings = tenures.decrees().filter_map(Decree::seating);
-            let seating = seatings.take_while(|(start, _)| *start < at.hlc).last();
-            let is_void = is_cut_off(&tenures, at)
-                || layout.voids(
-                    at.hlc,
-                    seating.map(|(_, seating)| seating),
-                    &record.transaction.footprint,
-                );
+            let seating = Decree::seating_at(tenures.decrees(), at.hlc);
+            let is_void = is_cut_off(&tenures, at) || layout.voids(at.hlc, seating, &record.transaction.footprint);
             if at.hlc > lowest && !is_void && Forget::of(&record.transaction).is_none() {
                 let (_, holders) = records.entry(at).or_insert((Arc::clone(record), GroupSet::default()));
                 *holders = holders.with(*id);

@@ -73,6 +73,7 @@ impl Look<'_> {
 
     /// Checks that the values lie below `at`. Invariant I-28: the group owns their keys.
     fn on_values(&mut self, group: GroupId, at: Timestamp, values: &Values, below: Invariant) {
+        let layout = self.layout();
         for (key, version) in values.entries() {
             self.require(version.timestamp < at, below, || {
                 format!(
@@ -80,7 +81,7 @@ impl Look<'_> {
                     version.timestamp, at.hlc
                 )
             });
-            let owner = self.map_at(at.hlc).owner(key);
+            let owner = layout.at(at.hlc).map().owner(key);
             self.require(owner == group, Invariant::Owner, || {
                 format!("has {key} of {owner} in {group}")
             });
@@ -108,7 +109,7 @@ impl Look<'_> {
 
     /// Invariant I-30: a front reads its own replicas at a snapshot that each has evaluated.
     pub(super) fn on_read_here(&mut self, at: Hlc, query: &Query) {
-        for group in self.map_at(at).read_by(query).iter() {
+        for group in self.layout().at(at).map().read_by(query).iter() {
             let evaluated = self.watcher(group).seen(self.node).run.evaluated;
             self.require(at <= evaluated, Invariant::OneSnapshot, || {
                 format!("reads {group} at {at}, and has evaluated it to {evaluated}")

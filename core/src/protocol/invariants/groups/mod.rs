@@ -16,7 +16,7 @@ use super::super::host::{HostEffects, HostInput, News, Seen, Task, first_members
 use super::super::node::Node;
 use super::super::{Effect, Input, LogEntry, ReadMode, Reply};
 use super::{Invariant, Thoroughness, Watcher};
-use crate::groups::{GroupMap, Layout, Route};
+use crate::groups::{Layout, Route};
 use crate::id::{Epoch, GroupId, NodeId, RequestId, TransactionId};
 use crate::maps::IntoMap;
 use crate::protocol::decree::Decree;
@@ -177,12 +177,11 @@ impl Watcher {
 }
 
 impl Look<'_> {
-    /// The map of a time, by the root group's decrees so far (L-4).
-    fn map_at(&mut self, time: Hlc) -> &GroupMap {
+    /// The layout by the root group's decrees so far, which has the map of each time (L-4).
+    fn layout(&mut self) -> Arc<Layout> {
         let decrees = self.root.epochs.iter().filter_map(|epoch| epoch.decided.as_ref());
-        let layout = &mut self.groups.layout;
-        *layout = layout.after(decrees.filter_map(Decree::seating));
-        layout.at(time).map()
+        self.groups.layout = self.groups.layout.after(decrees.filter_map(Decree::seating));
+        Arc::clone(&self.groups.layout)
     }
 
     fn host(&mut self) -> &mut HostSeen {

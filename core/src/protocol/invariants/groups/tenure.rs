@@ -1,8 +1,10 @@
 //! I-20 to I-22: what a front may issue, and what the root group makes of it.
 
+use std::sync::Arc;
+
 use super::super::Invariant;
 use super::{Look, RecordSeen};
-use crate::groups::{Forget, Route};
+use crate::groups::{Forget, Layout, Route};
 use crate::id::{Epoch, GroupId, NodeId};
 use crate::protocol::node::Node;
 use crate::protocol::{Batch, Effect, LogEntry};
@@ -92,13 +94,10 @@ impl Look<'_> {
         })
     }
 
-    fn breaks_late_rules(&mut self, time: Hlc, record: &Record) -> bool {
-        self.map_at(time);
+    fn breaks_late_rules(&self, layout: &Arc<Layout>, time: Hlc, record: &Record) -> bool {
         let epoch = self.root.epochs.iter().rfind(|epoch| epoch.start < time);
         let seating = epoch.and_then(|epoch| epoch.membership.placement.seating());
-        self.groups
-            .layout
-            .voids(time, seating.map(|seating| &**seating), &record.transaction.footprint)
+        layout.voids(time, seating.map(|seating| &**seating), &record.transaction.footprint)
     }
 
     /// Invariant I-22: a batch ends at or below the root watermark, and names exactly the records
@@ -112,16 +111,18 @@ impl Look<'_> {
                 batch.upto
             )
         });
+        let layout = self.layout();
+        let changed = layout.next_change_above(Hlc::ZERO);
         for (at, record) in &batch.records {
             let is_void = void.contains(at);
-            let breaks_late_rules = self.breaks_late_rules(at.hlc, record);
+            let breaks_late_rules = self.breaks_late_rules(&layout, at.hlc, record);
             let counts = self.is_in_tenure(*at) && !breaks_late_rules;
             self.require(is_void != counts, Invariant::Tenure, || {
                 let taken = if is_void { "void" } else { "valid" };
                 format!("takes {at} in {group} to be {taken}, against the decrees of the root group")
             });
             if Forget::of(&record.transaction).is_none() {
-                let route = Route::of(&record.transaction, self.map_at(at.hlc));
+                let route = Route::of(&record.transaction, layout.at(at.hlc).map());
                 let new = || RecordSeen {
                     route,
                     breaks_late_rules,
@@ -131,7 +132,6 @@ impl Look<'_> {
                 };
                 self.groups.records.entry(*at).or_insert_with(new);
                 // A front that has lost its tenure may have missed a change of the map.
-                let changed = self.groups.layout.next_change_above(Hlc::ZERO);
                 let is_of_old_map = breaks_late_rules || is_void && changed.is_some_and(|changed| changed < at.hlc);
                 self.require(
                     is_of_old_map || route.participants.contains(group),

@@ -7,6 +7,7 @@
 )]
 
 mod contended;
+mod distant;
 mod driven;
 mod guarded;
 mod model;

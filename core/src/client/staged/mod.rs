@@ -15,6 +15,7 @@ mod groups;
 mod mailbox;
 mod stage;
 mod tables;
+mod turns;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,11 +30,10 @@ use super::{NotSubmitted, admit, admit_dry_run, arguments};
 use crate::codec::EncodeError;
 use crate::groups::GroupSet;
 use crate::id::{GroupId, TransactionId};
-use crate::key::{Key, KeyRange, Value};
-use crate::limits::RESERVATION_MAX;
-use crate::protocol::{Query, ReadMode};
+use crate::key::{Key, Value};
+use crate::protocol::ReadMode;
 use crate::record::marks::Mark;
-use crate::thunk::{Guarded, Guards, Keys, Refuse, Registry, Reservations, Reserve, Retry, Stages, Thunk, Wrapped};
+use crate::thunk::{Guarded, Guards, Keys, Refuse, Registry, Retry, Stages, Thunk, Wrapped};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
 
@@ -45,8 +45,8 @@ pub struct Staging {
     /// After how many stale runs the client reserves what was read; `None`: never.
     pub reserve_after: Option<u32>,
     /// How long a reservation lasts at most, in timestamp time. Others wait this long if this
-    /// client is gone. It doubles after each run that it was too short for, up to
-    /// [`RESERVATION_MAX`].
+    /// client is gone. It doubles whenever it was too short for a run or for its own renewal, up to
+    /// [`RESERVATION_MAX`](crate::limits::RESERVATION_MAX).
     pub reservation: Duration,
     /// The snapshot of the first run. An old snapshot does no harm, because the guards notice it,
     /// but it costs another run.
@@ -339,7 +339,7 @@ impl Course {
         }
         if self.turn_ends.take().is_some_and(|ends| ends <= settlement.record.hlc) {
             // Transactions that all outlast their turns would yield to each other again and again.
-            self.staging.reservation = self.staging.reservation.saturating_mul(2).min(RESERVATION_MAX);
+            self.lengthen_reservation();
         }
         self.mode = if self.staging.reserve_after.is_some_and(|stale| self.runs >= stale) {
             let Footprint { reads, ranges, writes } = self.discovered();
@@ -470,100 +470,6 @@ impl Course {
         }
     }
 
-    /// Waits until no reservation that is older than this open transaction covers `key`.
-    async fn await_seniors(&mut self, key: &Key, yielded: Timestamp) {
-        let (since, mut mode) = (self.since.unwrap_or(yielded), ReadMode::After(yielded));
-        let mut looks = Looks::default();
-        loop {
-            self.part(self.staging.look_every).await;
-            let (at, reservations) = self
-                .look(mode, self.groups_of(&Footprint::new().read(key.clone())))
-                .await;
-            let in_the_way = reservations.in_the_way(None, std::slice::from_ref(key));
-            if in_the_way.is_none_or(|(reservation, _)| reservation.since >= since) {
-                return;
-            }
-            mode = looks.after(at, &self.staging);
-        }
-    }
-
-    /// Reserves keys and ranges, and waits until no senior reservation overlaps them. Returns the
-    /// snapshot with which to continue. It also continues without a reservation if there are too
-    /// many others, if this one is too large, or if it has expired.
-    async fn take_turn(&mut self, keys: Vec<Key>, ranges: Vec<KeyRange>) -> ReadMode {
-        loop {
-            let mut mode = self.reserve(keys.clone(), ranges.clone()).await;
-            let (mut looks, mut is_first_look) = (Looks::default(), true);
-            loop {
-                let (at, reservations) = self.look(mode, self.reserved_in).await;
-                mode = looks.after(at, &self.staging);
-                let Some(own) = reservations.own(self.holder) else {
-                    if is_first_look {
-                        self.pause_longer().await;
-                        return mode;
-                    }
-                    // The reservation expired before it was renewed. Now it is the last in the
-                    // order.
-                    break;
-                };
-                if reservations.ahead_of(self.holder).is_none() {
-                    self.turn_ends = Some(own.until);
-                    return mode;
-                }
-                if own.until <= at.plus(self.staging.reservation / 2) {
-                    // If the reservation is renewed in time, it keeps its place. It then has at
-                    // least half of its length left when its turn comes.
-                    break;
-                }
-                self.part(self.staging.look_every).await;
-                is_first_look = false;
-            }
-        }
-    }
-
-    /// The reservations in a snapshot: those of these groups, if there are groups.
-    async fn look(&self, mode: ReadMode, groups: GroupSet) -> (Hlc, Reservations) {
-        let query = match groups.is_empty() {
-            true => Query::keys([Reservations::key()]),
-            false => Query::keys(groups.iter().map(Reservations::key_in)),
-        };
-        let Told::Rows(at, answer) = self.mailbox.ask(Ask::Read(mode, query)).await else {
-            unreachable!("a driver answers a read of no certain snapshot with rows")
-        };
-        // If the bytes are no reservations, the next guarded transaction reports it, because it
-        // reads them too.
-        let lists = answer.keys.into_iter().flatten();
-        (
-            at,
-            Reservations::merged(lists.filter_map(|found| Reservations::decode(Some(&found.value), at).ok())),
-        )
-    }
-
-    /// Reserves keys and ranges, and replaces what was reserved. Returns a snapshot that contains
-    /// the new reservation.
-    async fn reserve(&mut self, mut keys: Vec<Key>, ranges: Vec<KeyRange>) -> ReadMode {
-        let touched = Footprint::new()
-            .read_all(keys.iter().cloned())
-            .scan_all(ranges.iter().cloned());
-        self.reserved_in = self.reserved_in.and(self.groups_of(&touched));
-        keys.extend(self.reserved_in.iter().map(|group| Mark::Reservations(group).key()));
-        let reserve = Reserve {
-            holder: self.holder,
-            keys,
-            ranges,
-            lasts_ms: u64::try_from(self.staging.reservation.as_millis()).unwrap_or(u64::MAX),
-        };
-        let id = self.holder.attempt(self.reservations);
-        self.reservations += 1;
-        let encoded =
-            arguments(&reserve).expect("keys, ranges and numbers have an encoding, as the guards of them had");
-        let reservation = admit(&self.registry, id, ThunkId::of::<Reserve>(), encoded);
-        let reservation = reservation.expect("it holds less than the transaction that was stale");
-        let settlement = self.submit(reservation).await.expect("a reservation has no wrapper");
-        self.has_reserved |= matches!(settlement.outcome, Outcome::Committed(_));
-        ReadMode::After(settlement.effective)
-    }
-
     /// Returns `None` if a member lacks the wrapper, or claims.
     async fn submit(&self, transaction: Transaction) -> Option<Settlement> {
         match self.mailbox.ask(Ask::Submit(transaction)).await {
@@ -585,29 +491,6 @@ impl Course {
         let half = at_most / 2;
         let more = half.mul_f64(f64::from(self.random.next_u32()) / f64::from(u32::MAX));
         self.mailbox.ask(Ask::Pause(half + more)).await;
-    }
-}
-
-/// The snapshots at which a transaction has looked whether its turn has come.
-#[derive(Default)]
-struct Looks {
-    last: Hlc,
-    /// About how long that one has stayed the same.
-    stood: Duration,
-}
-
-impl Looks {
-    /// How to read after a look at `at`. A node that is cut off shows one snapshot for ever, in
-    /// which no reservation ends. It cannot answer a strict read.
-    fn after(&mut self, at: Hlc, staging: &Staging) -> ReadMode {
-        self.stood += staging.look_every.max(Duration::from_millis(1));
-        if std::mem::replace(&mut self.last, at) != at {
-            self.stood = Duration::ZERO;
-        } else if self.stood > staging.reservation {
-            self.stood = Duration::ZERO;
-            return ReadMode::Strict;
-        }
-        ReadMode::After(Timestamp::last_at(at))
     }
 }
 

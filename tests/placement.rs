@@ -159,3 +159,52 @@ fn the_only_coordinator_resigns_and_another_one_follows() {
         assert!(cluster.answers.contains_key(&after), "it resigned at {resigns_ms} ms");
     }
 }
+
+/// The others hear its promises, and it never gets what they pass on.
+#[test]
+fn coordinators_that_hear_nobody_make_way() {
+    for (members, placement, deaf) in [(3, "1", &[1][..]), (3, "n3", &[3]), (5, "n1,n3", &[1, 3])] {
+        for has_own_clients in [false, true] {
+            let mut cluster = Cluster::new(members, 1, Profile::lan());
+            cluster.run_until_ms(1_000);
+            let change = place(&mut cluster, placement, 2_000);
+            assert_changed(&cluster, change);
+            for to in deaf {
+                let others = (1..=members).filter(|from| from != to);
+                cluster.cuts.extend(others.map(|from| (node(from), node(*to))));
+            }
+            let passed_on = cluster.submit(node(2), 1);
+            for step in 1..=100 {
+                if has_own_clients {
+                    cluster.submit(node(deaf[0]), 1 + step);
+                }
+                cluster.run_until_ms(2_000 + step * 20);
+            }
+            cluster.settlement(passed_on);
+            let epoch = cluster.node(node(2)).membership().epoch;
+            cluster.run_until_ms(10_000);
+            assert_eq!(cluster.node(node(2)).membership().epoch, epoch, "they stay out");
+            cluster.cuts.clear();
+            cluster.run_until_ms(20_000);
+            let after = cluster.submit(node(deaf[0]), 999);
+            cluster.run_until_ms(20_500);
+            cluster.settlement(after);
+        }
+    }
+}
+
+#[test]
+fn the_only_coordinator_goes_on_when_its_majority_is_back() {
+    let mut cluster = Cluster::new(3, 1, Profile::lan());
+    cluster.run_until_ms(1_000);
+    place(&mut cluster, "1", 2_000);
+    for (from, to) in [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)] {
+        cluster.cuts.insert((node(from), node(to)));
+    }
+    cluster.run_until_ms(4_000);
+    let held_back = cluster.submit(node(1), 1);
+    cluster.run_until_ms(4_500);
+    cluster.cuts.clear();
+    cluster.run_until_ms(5_500);
+    cluster.settlement(held_back);
+}

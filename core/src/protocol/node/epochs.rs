@@ -5,6 +5,7 @@
 //! until its streams are held up to the cut, evaluated here, and flushed by every member. Until
 //! then the node serves it to nodes that lack a part.
 
+use super::super::config::Membership;
 use super::super::decree::Decree;
 use super::super::evaluation::Limit;
 use super::super::message::{Decided, Message};
@@ -23,6 +24,7 @@ use crate::handoff::Voiding;
 use crate::id::NodeId;
 use crate::limits::CEILING_AHEAD_MAX;
 use crate::names::tracing;
+use crate::quorum::majority;
 use crate::thunk::build::Build;
 use crate::time::{Hlc, HybridClock, Monotonic, Timestamp};
 use crate::transaction::Record;
@@ -33,13 +35,28 @@ const DECREES_AT_ONCE: usize = 16;
 impl GroupState {
     /// Whether this node may issue timestamps, if it coordinates. It may not while the epoch is
     /// fenced, before the epoch's decree is durable, or after a restart in the epoch. It also may
-    /// not before a majority has answered this run, or after it has resigned.
+    /// not before a majority has answered this run, after it has resigned, or while it must make way.
     pub(super) fn is_issuing(&self, process: &Process) -> bool {
         self.epochs.period.is_open()
             && !self.epochs.period.is_resumed()
             && self.epochs.installing.is_none()
             && self.is_settled_in(process, self.last_step)
             && self.epochs.period.promised() != Some(Hlc::MAX)
+            && !self.must_make_way(process)
+    }
+
+    /// Whether the coordinators are a minority, and this node hears no majority. It may be that the
+    /// others hear it all the same. While its stream grows they would not replace it, and would pass
+    /// their requests on to it for ever.
+    #[inline]
+    fn must_make_way(&self, process: &Process) -> bool {
+        let Membership {
+            members, coordinators, ..
+        } = self.membership();
+        let (succession, profile) = (&self.epochs.succession, &self.config.profile);
+        coordinators.len() < majority(members.len())
+            && self.leads()
+            && !succession.hears_majority(&process.liveness, self.last_step, profile)
     }
 
     /// Whether `hlc` lies further ahead than the clock of any sound node can be, its persisted

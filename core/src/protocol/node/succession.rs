@@ -206,6 +206,13 @@ impl Succession {
         self.detector.is_live(liveness, node, now, profile)
     }
 
+    /// Whether a majority of the members was heard recently.
+    pub(super) fn hears_majority(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> bool {
+        let members = &self.ending.members;
+        let is_live = |member: &&NodeId| self.is_live(liveness, **member, now, profile);
+        members.iter().filter(is_live).count() >= majority(members.len())
+    }
+
     /// The nodes that are silent now, ascending. The list is empty if no majority is heard, because
     /// then this node may be the one that is cut off.
     pub(super) fn silent(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> Vec<NodeId> {

@@ -13,7 +13,7 @@ use plimsoll::protocol::config::Profile;
 use plimsoll::protocol::decree::{self, Ballot, Decree};
 use plimsoll::protocol::message::{Accept, Append, Message, Prepare};
 use plimsoll::protocol::node::Node;
-use plimsoll::protocol::{Effect, Input, LogEntry, ReadMode, Reply};
+use plimsoll::protocol::{Change, Effect, Input, LogEntry, Placement, ReadMode, Reply};
 use plimsoll::time::Hlc;
 use plimsoll::transaction::Record;
 
@@ -571,4 +571,53 @@ fn when_everybody_has_resigned_the_cluster_can_be_started_again() {
     cluster.run_until_ms(9000);
     assert_settled(&cluster, request);
     assert_agree(&cluster, &[1, 2, 3]);
+}
+
+/// Over a lossy stream, frames come in bursts, and a round trip takes longer than twice `suspect_after`.
+#[test]
+fn nodes_that_have_seen_long_pauses_let_a_slow_attempt_finish() {
+    let mut cluster = Cluster::new(3, 1, Profile::lan());
+    let mut now_ms = 0;
+    let mut run_busily = |cluster: &mut Cluster, for_ms: u64| {
+        for _ in 0..for_ms / 10 {
+            now_ms += 10;
+            cluster.submit(node(1), now_ms);
+            cluster.run_until_ms(now_ms);
+        }
+    };
+    // Each pause is one that the others have learnt to tolerate.
+    for pause_ms in [30, 70, 170] {
+        for paused in [1, 2, 3] {
+            run_busily(&mut cluster, 100);
+            cluster.cuts.extend([1, 2, 3].map(|to| (node(paused), node(to))));
+            cluster.cuts.remove(&(node(paused), node(paused)));
+            run_busily(&mut cluster, pause_ms);
+            cluster.cuts.clear();
+        }
+    }
+    run_busily(&mut cluster, 100);
+    assert_eq!(epoch(&cluster, 1), Epoch::FIRST);
+    cluster.crash(node(3));
+    for step in 1..=12 {
+        cluster.set_delay_ms(node(1), node(2), step * 50);
+        run_busily(&mut cluster, 10);
+    }
+    // A second attempt would end after 5 s.
+    run_busily(&mut cluster, 4_000);
+    assert_eq!(coordinators(&cluster, 1), [node(1), node(2)]);
+}
+
+#[test]
+fn a_slow_attempt_names_no_coordinator_that_has_died_meanwhile() {
+    let mut cluster = warm(3);
+    cluster.sync_us.insert(node(2), Some(3_000_000));
+    cluster.change(node(1), Change::Place(Placement::AtMost(3)));
+    cluster.crash(node(3));
+    let mut now_ms = 1_000;
+    while epoch(&cluster, 1) == Epoch::FIRST && now_ms < 20_000 {
+        now_ms += 10;
+        cluster.run_until_ms(now_ms);
+    }
+    assert!(now_ms > 4_000, "the attempt is slow");
+    assert_eq!(coordinators(&cluster, 1), [node(1), node(2)]);
 }

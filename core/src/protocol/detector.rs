@@ -282,7 +282,9 @@ impl Detector {
             (signs.seen_at, signs.moved_at) = (now, now);
         }
         if self.scope != Scope::Borrowed {
-            liveness.nodes.values_mut().for_each(|heard| heard.at = now);
+            for heard in liveness.nodes.values_mut() {
+                (heard.at, heard.last_message) = (now, now);
+            }
         }
     }
 
@@ -290,7 +292,7 @@ impl Detector {
     pub(crate) fn on_heard(&mut self, liveness: &mut Liveness, node: NodeId, now: Monotonic, profile: &Profile) {
         self.on_seen(liveness, node, now, profile);
         if let Some(heard) = liveness.nodes.get_mut(&node) {
-            heard.at = now;
+            (heard.at, heard.last_message) = (now, now);
         }
     }
 

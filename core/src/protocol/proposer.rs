@@ -211,6 +211,17 @@ impl Proposer {
         Some(decided)
     }
 
+    /// Takes silent nodes that have not answered out of the goal's coordinators, unless none would be
+    /// left.
+    pub(crate) fn leave_out(&mut self, is_silent: impl Fn(NodeId) -> bool) {
+        if let State::Preparing { goal, answers, .. } = &mut self.state {
+            let stays = |node: &NodeId| answers.contains_key(node) || !is_silent(*node);
+            if goal.coordinators.iter().any(stays) {
+                goal.coordinators.retain(stays);
+            }
+        }
+    }
+
     /// Ends an attempt that still waits for consent to a skip. Returns whether there was one.
     pub(crate) fn give_up_skip(&mut self) -> bool {
         let waits = matches!(&self.state, State::Preparing { goal, .. } if goal.skip.is_some());

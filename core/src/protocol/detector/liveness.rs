@@ -28,6 +28,8 @@ pub(crate) struct Liveness {
 pub(super) struct Heard {
     /// When a message last came from the node itself.
     pub(super) at: Monotonic,
+    /// The same, but no common silence is forgiven.
+    pub(super) last_message: Monotonic,
     /// Since when it has been heard without a pause.
     pub(super) steady_since: Monotonic,
     /// How long its messages are on their way.
@@ -63,6 +65,7 @@ impl Liveness {
     pub(super) fn add(&mut self, node: NodeId, now: Monotonic) {
         let heard = Heard {
             at: now,
+            last_message: now,
             steady_since: now,
             ..Heard::default()
         };

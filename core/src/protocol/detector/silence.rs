@@ -29,6 +29,15 @@ impl Heard {
     }
 }
 
+impl Liveness {
+    /// Whether `node` itself has sent nothing for a quarter of `suspect_after`. What others say of it
+    /// does not count, and a time in which nobody was heard is no excuse.
+    pub(crate) fn misses(&self, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
+        let heard = self.nodes.get(&node);
+        heard.is_some_and(|heard| now.since(heard.last_message) >= profile.suspect_after / 4)
+    }
+}
+
 impl Detector {
     /// The nodes that are silent now, ascending.
     pub(crate) fn silent(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> Vec<NodeId> {

@@ -137,7 +137,7 @@ impl GroupState {
                     said.extend(lacking.map(|append| (from, Message::Append(append))));
                 }
                 let succession = &mut self.epochs.succession;
-                succession.on_promise(from, promise, now.monotonic, &self.config.profile);
+                succession.on_promise(&process.liveness, from, promise, now.monotonic, &self.config.profile);
             }
             Message::Accept(accept) => {
                 if self.membership().is_member(self.config.id) && self.is_acceptable(process, &accept.decree, from, now)

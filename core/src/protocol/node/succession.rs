@@ -352,7 +352,7 @@ impl Succession {
         self.hold(mark, Held::Promise(ballot, skip));
         if ballot.proposer != self.own {
             // Another node is already trying. This node gives it time.
-            let patience = self.patience(profile);
+            let patience = self.patience(liveness, now, profile);
             self.try_at = now.plus(patience + self.back_off(liveness, &[], profile));
         }
         true
@@ -403,15 +403,25 @@ impl Succession {
         members.map(move |member| (member, Message::Accepted(accepted.clone())))
     }
 
-    pub(super) fn on_promise(&mut self, from: NodeId, promise: Promise, now: Monotonic, profile: &Profile) {
-        self.proposer.on_answer(
-            from,
-            promise.ballot,
-            promise.answer,
-            &self.ending,
-            now,
-            self.patience(profile),
-        );
+    pub(super) fn on_promise(
+        &mut self,
+        liveness: &Liveness,
+        from: NodeId,
+        promise: Promise,
+        now: Monotonic,
+        profile: &Profile,
+    ) {
+        let patience = self.patience(liveness, now, profile);
+        if from != self.own && self.proposer.give_up_at() <= now.plus(patience * 3 / 4) {
+            // A slow attempt would otherwise name a coordinator that has died meanwhile, and the next
+            // epoch would have to end before anything commits in it. One that has not answered and is
+            // silent too is doubtful enough.
+            let may_be_lost = |node| node != self.own && node != from && self.ending.is_coordinator(node);
+            self.proposer
+                .leave_out(|node| may_be_lost(node) && liveness.misses(node, now, profile));
+        }
+        self.proposer
+            .on_answer(from, promise.ballot, promise.answer, &self.ending, now, patience);
         self.say_at = now;
     }
 
@@ -550,7 +560,7 @@ impl Succession {
         }
         if now >= self.try_at {
             self.attempts += 1;
-            let patience = self.patience(profile);
+            let patience = self.patience(liveness, now, profile);
             let again = self.back_off(liveness, &goal.coordinators, profile);
             let (node, epoch, coordinators) = (self.own, self.ending.epoch, &goal.coordinators);
             let silence_max = self.detector.patience(liveness, now, profile);
@@ -650,10 +660,12 @@ impl Succession {
     }
 
     /// How long half an attempt may take before this node gives it up. The time grows with each
-    /// failed attempt, because disks and links may be slow.
-    fn patience(&self, profile: &Profile) -> Duration {
+    /// failed attempt, because disks and links may be slow. Where long pauses have shown that already,
+    /// the first attempt gets up to the time of the second.
+    fn patience(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> Duration {
         const DOUBLINGS_MAX: u32 = 3;
-        profile.suspect_after * (2 << self.attempts.saturating_sub(1).min(DOUBLINGS_MAX))
+        let by_attempts = profile.suspect_after * (2 << self.attempts.saturating_sub(1).min(DOUBLINGS_MAX));
+        by_attempts.max(self.detector.patience(liveness, now, profile) * 4)
     }
 
     /// Nothing while this node's own ballot is not durable. With a hung disk it never will be, and

@@ -296,7 +296,7 @@ impl Recovered {
 
     /// The members of the last epoch; `None` in the first one.
     pub fn members(&self) -> Option<&[NodeId]> {
-        self.decrees().last().map(|decree| &decree.members[..])
+        self.decrees().next_back().map(|decree| &decree.members[..])
     }
 
     /// The highest bound below which records of the root group may be missing from the log.

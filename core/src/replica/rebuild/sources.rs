@@ -153,7 +153,10 @@ impl Sources {
     /// first map. It keeps that map beside the late rules, because homes by key follow it (L-5).
     pub fn with_late_rules(&self, layout: Layout) -> Layout {
         let (log, first) = (self.log(GroupId::ROOT), self.kept().layout.as_ref());
-        let last = log.decrees().filter_map(|decree| decree.placement.seating()).last();
+        let last = log
+            .decrees()
+            .filter_map(|decree| decree.placement.seating())
+            .next_back();
         let seating = last.or(first.and_then(Layout::seating));
         let rules = seating.map(|seating| seating.late().placed.clone());
         let begun = layout.beginning_with(rules.unwrap_or_default());
@@ -225,7 +228,7 @@ impl Sources {
     /// What decrees have skipped or voided.
     pub(super) fn decreed(&self) -> Decreed {
         let log = self.log(GroupId::ROOT);
-        let epoch = log.decrees().last().map_or(Epoch::FIRST, |decree| decree.epoch);
+        let epoch = log.decrees().next_back().map_or(Epoch::FIRST, |decree| decree.epoch);
         // A missing member may have learnt the next decree, and told a caller that its call is
         // void. If a decree was decided, it is the last one that a majority has accepted.
         let votes = self

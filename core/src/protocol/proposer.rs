@@ -211,8 +211,8 @@ impl Proposer {
         Some(decided)
     }
 
-    /// Takes silent nodes that have not answered out of the goal's coordinators, unless none would be
-    /// left.
+    /// Takes silent nodes that have not answered out of the goal's coordinators, unless none would
+    /// be left.
     pub(crate) fn leave_out(&mut self, is_silent: impl Fn(NodeId) -> bool) {
         if let State::Preparing { goal, answers, .. } = &mut self.state {
             let stays = |node: &NodeId| answers.contains_key(node) || !is_silent(*node);

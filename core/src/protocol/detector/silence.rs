@@ -30,8 +30,8 @@ impl Heard {
 }
 
 impl Liveness {
-    /// Whether `node` itself has sent nothing for a quarter of `suspect_after`. What others say of it
-    /// does not count, and a time in which nobody was heard is no excuse.
+    /// Whether `node` itself has sent nothing for a quarter of `suspect_after`. What others say of
+    /// it does not count, and a time in which nobody was heard is no excuse.
     pub(crate) fn misses(&self, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
         let heard = self.nodes.get(&node);
         heard.is_some_and(|heard| now.since(heard.last_message) >= profile.suspect_after / 4)

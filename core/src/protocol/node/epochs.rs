@@ -35,7 +35,8 @@ const DECREES_AT_ONCE: usize = 16;
 impl GroupState {
     /// Whether this node may issue timestamps, if it coordinates. It may not while the epoch is
     /// fenced, before the epoch's decree is durable, or after a restart in the epoch. It also may
-    /// not before a majority has answered this run, after it has resigned, or while it must make way.
+    /// not before a majority has answered this run, after it has resigned, or while it must make
+    /// way.
     pub(super) fn is_issuing(&self, process: &Process) -> bool {
         self.epochs.period.is_open()
             && !self.epochs.period.is_resumed()
@@ -46,8 +47,8 @@ impl GroupState {
     }
 
     /// Whether the coordinators are a minority, and this node hears no majority. It may be that the
-    /// others hear it all the same. While its stream grows they would not replace it, and would pass
-    /// their requests on to it for ever.
+    /// others hear it all the same. While its stream grows they would not replace it, and would
+    /// pass their requests on to it for ever.
     #[inline]
     fn must_make_way(&self, process: &Process) -> bool {
         let Membership {

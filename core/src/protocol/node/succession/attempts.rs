@@ -174,8 +174,8 @@ impl Succession {
     }
 
     /// How long half an attempt may take before this node gives it up. The time grows with each
-    /// failed attempt, because disks and links may be slow. Where long pauses have shown that already,
-    /// the first attempt gets up to the time of the second.
+    /// failed attempt, because disks and links may be slow. Where long pauses have shown that
+    /// already, the first attempt gets up to the time of the second.
     pub(super) fn patience(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> Duration {
         const DOUBLINGS_MAX: u32 = 3;
         let by_attempts = profile.suspect_after * (2 << self.attempts.saturating_sub(1).min(DOUBLINGS_MAX));
@@ -192,9 +192,9 @@ impl Succession {
     ) {
         let patience = self.patience(liveness, now, profile);
         if from != self.own && self.proposer.give_up_at() <= now.plus(patience * 3 / 4) {
-            // A slow attempt would otherwise name a coordinator that has died meanwhile, and the next
-            // epoch would have to end before anything commits in it. One that has not answered and is
-            // silent too is doubtful enough.
+            // A slow attempt would otherwise name a coordinator that has died meanwhile, and the
+            // next epoch would have to end before anything commits in it. One that has not answered
+            // and is silent too is doubtful enough.
             let may_be_lost = |node| node != self.own && node != from && self.ending.is_coordinator(node);
             self.proposer
                 .leave_out(|node| may_be_lost(node) && liveness.misses(node, now, profile));

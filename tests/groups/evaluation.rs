@@ -114,6 +114,18 @@ impl Groups {
             }
         }
     }
+
+    /// Delivers what the groups have sent unasked.
+    fn carry_gifts(&mut self) {
+        for giver in self.layout.map().all().iter() {
+            for gift in self.replicas.get_mut(&giver).unwrap().0.take_gifts() {
+                for receiver in gift.receivers.iter() {
+                    let (participant, _) = self.replicas.get_mut(&receiver).unwrap();
+                    participant.receive(giver, gift.at, gift.given());
+                }
+            }
+        }
+    }
 }
 
 #[test]
@@ -140,7 +152,12 @@ fn groups_agree_with_one_executor_over_the_records_that_all_participants_have() 
         let mut serial = SerialExecutor::new(registry(), MemoryVersions::default());
         let expected = serial.evaluate(&Batch { records, upto: END }).settlements;
 
-        (0..1_000).for_each(|_| groups.round(random.random_bool(0.3), || random.random_bool(0.4)));
+        for _ in 0..1_000 {
+            groups.round(random.random_bool(0.3), || random.random_bool(0.4));
+            if random.random_bool(0.1) {
+                groups.carry_gifts();
+            }
+        }
         assert!(
             groups
                 .replicas
@@ -189,6 +206,28 @@ fn a_pending_record_holds_up_only_what_may_read_its_writes() {
     assert!(reads(&groups, 13) && !reads(&groups, 11));
     (0..2).for_each(|_| groups.round(false, || true));
     assert!(groups.ended.len() == 3 && reads(&groups, 11));
+}
+
+/// Clients that retry behind a backlog send each id to many fronts.
+#[test]
+fn repetitions_that_wait_for_each_other_do_not_take_an_exchange_each() {
+    let exchanges = |records_per_id: u8| {
+        let (mut groups, mut exchanges) = (Groups::new(), 0);
+        let ring = [pay(10, 20, 1), pay(20, 30, 1), pay(30, 10, 1)];
+        for place in 0..3 * records_per_id {
+            groups.add(place, admitted(place % 3, &ring[usize::from(place % 3)]), GroupId::ROOT);
+        }
+        while groups.ended.len() < 3 * usize::from(records_per_id) {
+            groups.round(true, || false);
+            groups.carry_gifts();
+            exchanges += 1;
+            assert!(exchanges < 1_000);
+        }
+        let firsts = groups.ended.iter().filter(|ended| ended.record == ended.effective);
+        assert_eq!(firsts.count(), 3);
+        exchanges
+    };
+    assert_eq!(exchanges(40), exchanges(4));
 }
 
 /// Reads a key of the system that lies in its declared range.

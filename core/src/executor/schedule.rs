@@ -15,6 +15,7 @@ pub(crate) use links::Link;
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::iter::successors;
 use std::sync::Arc;
 
 use super::resolve::target_of;
@@ -333,6 +334,19 @@ impl Schedule {
         let keys = within(&self.written, range).map(|(key, _)| key);
         keys.filter_map(|key| Some((key.clone(), self.written(key, at)?)))
             .collect()
+    }
+
+    /// The later records with the id of the one at `at`, ascending.
+    pub(super) fn repetitions(&self, at: Timestamp) -> impl Iterator<Item = (Timestamp, &Transaction)> {
+        let slot_of = |at: &Timestamp| Some(&self.slots[self.place(*at)?]);
+        let first = slot_of(&at);
+        let id = first.map(|slot| slot.record.transaction.id);
+        let is_namesake = move |slot: &&Slot| names(&slot.record.transaction).any(|name| Some(name) == id);
+        let namesakes = successors(first, move |slot| {
+            slot.followers.iter().filter_map(slot_of).find(is_namesake)
+        });
+        let later = namesakes.skip(1).map(|slot| (slot.at, &slot.record.transaction));
+        later.filter(move |(_, transaction)| Some(transaction.id) == id)
     }
 
     /// Whether every record that may write what `query` asks for is evaluated.

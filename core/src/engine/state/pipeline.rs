@@ -663,8 +663,9 @@ impl Line {
     fn conclude(&mut self, (group, at): (GroupId, Timestamp), case: Case, result: Option<&Computed>) {
         let (bytes_max, lane) = (self.budget.remembered_bytes(), self.lane(group));
         let partners = lane.partners.as_mut().expect("they have made the case");
-        let (is_outdated, gift) = (
+        let (is_outdated, foretold, gift) = (
             result.is_none() && partners.has_more_for(&case),
+            partners.foretell(&case, &lane.schedule),
             partners.end(case, result, bytes_max),
         );
         lane.has_output = true;
@@ -672,10 +673,11 @@ impl Line {
             lane.schedule.wake(at);
             lane.on_changed(at);
         }
-        let Some(gift) = gift else { return };
-        for receiver in gift.receivers.iter() {
-            if let Some(lane) = self.lanes.get_mut(&receiver) {
-                lane.receive(group, (at, gift.given()), self.budget.received_bytes());
+        for gift in gift.iter().chain(&foretold) {
+            for receiver in gift.receivers.iter() {
+                if let Some(lane) = self.lanes.get_mut(&receiver) {
+                    lane.receive(group, (gift.at, gift.given()), self.budget.received_bytes());
+                }
             }
         }
     }

@@ -146,6 +146,7 @@ impl Participant {
             case.look_up(transaction, executor);
             let own = Overlaid(executor.versions(), &self.schedule, case.reads_at());
             let result = case.attempt(transaction, &own, |view| run(at, transaction, view));
+            self.partners.foretell(&case, &self.schedule);
             let gift = self.partners.end(case, result.as_ref(), REMEMBERED_BYTES_MAX);
             self.made_bytes += gift.map_or(0, |gift| gift.contribution.weight() as u64);
             match result {

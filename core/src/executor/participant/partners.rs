@@ -67,6 +67,8 @@ struct Slot {
     /// Until then these are its start values, if any.
     given: Option<Arc<Contribution>>,
     has_result: bool,
+    /// Whether the other groups were told before its turn that it is a repetition.
+    is_foretold: bool,
 }
 
 impl Partners {
@@ -117,6 +119,7 @@ impl Partners {
                 is_begun: false,
                 given: None,
                 has_result: false,
+                is_foretold: false,
             });
         }
     }
@@ -177,6 +180,37 @@ impl Partners {
     /// Whether a contribution has come since the attempt began.
     pub(crate) fn has_more_for(&self, case: &Case) -> bool {
         self.received.of(case.at) != case.received
+    }
+
+    /// If the attempt has met a repetition: the contributions to the later records of its id. They
+    /// depend on no key, so they need not wait for earlier writers. Otherwise each would cost an
+    /// exchange, and clients that retry behind a backlog could add records as fast as those end.
+    pub(crate) fn foretell(&mut self, case: &Case, schedule: &Schedule) -> Vec<Gift> {
+        if !case.found.has_ended {
+            return Vec::new();
+        }
+        let (group, mut gifts) = (self.group, Vec::new());
+        for (at, transaction) in schedule.repetitions(case.at) {
+            let index = self.place(at).expect("a record that is not applied has its slot");
+            let slot = &mut self.slots[index];
+            let receivers = match (slot.kind, slot.runner) {
+                (Kind::Routed(route), _) if route.home != group => continue,
+                (Kind::Routed(_), Some(runner)) if runner != group => GroupSet::default().with(runner),
+                // There the group gives the outcome instead.
+                (Kind::Routed(_), None) if Route::open_in(transaction) == Some(group) => continue,
+                (Kind::Routed(route), _) => route.evaluators.without(group),
+                (Kind::Void | Kind::Forget(_), _) => continue,
+            };
+            if !receivers.is_empty() && !std::mem::replace(&mut slot.is_foretold, true) {
+                gifts.push(Gift {
+                    at,
+                    receivers,
+                    contribution: Arc::new(Contribution::Repeated),
+                });
+            }
+        }
+        self.output.gifts.extend_from_slice(&gifts);
+        gifts
     }
 
     /// Ends an attempt, with or without a result. Returns the contribution that it has made. A

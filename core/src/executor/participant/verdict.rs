@@ -63,6 +63,8 @@ pub(crate) struct Case {
 pub(super) struct Findings {
     /// The result, if it needs neither the thunk nor another group.
     known: Option<Computed>,
+    /// Whether its id has an outcome here, so that every later record of the id has such a result.
+    pub(super) has_ended: bool,
     /// The outcome here of the id that the record resolves.
     target: Option<Ended>,
     /// Whether that id was made before a restore.
@@ -115,6 +117,7 @@ impl Case {
             Kind::Routed(route) if self.is_new && route.home == self.group => {
                 found.known = executor.compute_repeated(at, &Header::of(transaction));
                 found.is_answer = found.known.is_some();
+                found.has_ended = found.is_answer && executor.ledger().first(transaction.id).is_some();
             }
             Kind::Forget(_) | Kind::Routed(_) => {}
         }

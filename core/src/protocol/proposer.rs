@@ -47,6 +47,7 @@ enum State {
         ballot: Ballot,
         goal: Goal,
         answers: BTreeMap<NodeId, Answer>,
+        slow_at: Monotonic,
         give_up_at: Monotonic,
     },
     /// Waits for the votes of a majority.
@@ -96,6 +97,7 @@ impl Proposer {
             ballot,
             goal,
             answers: BTreeMap::new(),
+            slow_at: now.plus(patience / 4),
             give_up_at: now.plus(patience),
         };
     }
@@ -133,18 +135,23 @@ impl Proposer {
     }
 
     /// Takes in a member's answer to `answered`. Once enough members have answered, the decree is
-    /// fixed.
+    /// fixed. If that has taken long, it names no coordinator that `is_missed` and has not answered,
+    /// unless none would be left. That one may have died meanwhile, and then the next epoch would
+    /// have to end before anything commits in it.
     pub(crate) fn on_answer(
         &mut self,
-        member: NodeId,
-        answered: Ballot,
-        answer: Answer,
+        (member, answered, answer): (NodeId, Ballot, Answer),
         ending: &Membership,
         now: Monotonic,
         patience: Duration,
+        is_missed: impl Fn(NodeId) -> bool,
     ) {
         let State::Preparing {
-            ballot, goal, answers, ..
+            ballot,
+            goal,
+            answers,
+            slow_at,
+            ..
         } = &mut self.state
         else {
             return;
@@ -168,6 +175,10 @@ impl Proposer {
         let needed = majority(ending.members.len());
         if lacks_consent || answers.len() < needed {
             return;
+        }
+        let stays = |node: &NodeId| answers.contains_key(node) || !ending.is_coordinator(*node) || !is_missed(*node);
+        if now >= *slow_at && goal.coordinators.iter().any(stays) {
+            goal.coordinators.retain(stays);
         }
         let accepted = answers
             .values()
@@ -209,17 +220,6 @@ impl Proposer {
         let decided = decree.clone();
         self.state = State::Idle;
         Some(decided)
-    }
-
-    /// Takes silent nodes that have not answered out of the goal's coordinators, unless none would
-    /// be left.
-    pub(crate) fn leave_out(&mut self, is_silent: impl Fn(NodeId) -> bool) {
-        if let State::Preparing { goal, answers, .. } = &mut self.state {
-            let stays = |node: &NodeId| answers.contains_key(node) || !is_silent(*node);
-            if goal.coordinators.iter().any(stays) {
-                goal.coordinators.retain(stays);
-            }
-        }
     }
 
     /// Ends an attempt that still waits for consent to a skip. Returns whether there was one.
@@ -352,30 +352,45 @@ mod tests {
         }
     }
 
+    fn tell(proposer: &mut Proposer, answered: (NodeId, Ballot, Answer)) {
+        proposer.on_answer(answered, &ending(), NOW, PATIENCE, |_| false);
+    }
+
+    #[test]
+    fn only_a_slow_attempt_leaves_out_a_missed_coordinator_and_only_one_that_has_not_answered() {
+        let coordinators_after = |time| {
+            let mut proposer = Proposer::new(node(1));
+            let coordinators = ending().coordinators;
+            proposer.begin(Goal { coordinators, ..goal() }, NOW, PATIENCE);
+            for member in [1, 3] {
+                let answered = (node(member), ballot(1, 1), answer(&[], 1, None));
+                proposer.on_answer(answered, &ending(), NOW.plus(time), PATIENCE, |_| true);
+            }
+            let Some(Proposal::Accept(_, decree)) = proposer.proposal() else {
+                panic!("no decree")
+            };
+            decree.coordinators
+        };
+        assert_eq!(coordinators_after(PATIENCE / 5), [1, 2, 3].map(node));
+        assert_eq!(coordinators_after(PATIENCE / 2), [1, 3].map(node));
+    }
+
     #[test]
     fn the_cut_is_the_highest_position_and_the_start_lies_above_every_clock() {
         let mut proposer = Proposer::new(node(1));
         proposer.begin(goal(), NOW, PATIENCE);
-        proposer.on_answer(
-            node(1),
-            ballot(1, 1),
-            answer(&[(1, 9), (2, 4)], 12, None),
-            &ending(),
-            NOW,
-            PATIENCE,
+        tell(
+            &mut proposer,
+            (node(1), ballot(1, 1), answer(&[(1, 9), (2, 4)], 12, None)),
         );
         assert_eq!(
             proposer.proposal(),
             Some(Proposal::Prepare(ballot(1, 1), None)),
             "one answer is no majority"
         );
-        proposer.on_answer(
-            node(3),
-            ballot(1, 1),
-            answer(&[(1, 7), (2, 6)], 15, None),
-            &ending(),
-            NOW,
-            PATIENCE,
+        tell(
+            &mut proposer,
+            (node(3), ballot(1, 1), answer(&[(1, 7), (2, 6)], 15, None)),
         );
         let Some(Proposal::Accept(_, decree)) = proposer.proposal() else {
             panic!("no decree")
@@ -396,14 +411,7 @@ mod tests {
         let mut old = Proposer::new(node(2));
         old.begin(goal(), NOW, PATIENCE);
         for member in [2, 3] {
-            old.on_answer(
-                node(member),
-                ballot(1, 2),
-                answer(&[(1, 5)], 8, None),
-                &ending(),
-                NOW,
-                PATIENCE,
-            );
+            tell(&mut old, (node(member), ballot(1, 2), answer(&[(1, 5)], 8, None)));
         }
         let Some(Proposal::Accept(old_ballot, decree)) = old.proposal() else {
             panic!("no decree")
@@ -412,15 +420,8 @@ mod tests {
         proposer.on_ballot(old_ballot);
         proposer.begin(goal(), NOW, PATIENCE);
         let accepted = answer(&[(1, 5)], 8, Some((old_ballot, decree.clone())));
-        proposer.on_answer(node(3), ballot(2, 1), accepted, &ending(), NOW, PATIENCE);
-        proposer.on_answer(
-            node(1),
-            ballot(2, 1),
-            answer(&[(1, 50)], 80, None),
-            &ending(),
-            NOW,
-            PATIENCE,
-        );
+        tell(&mut proposer, (node(3), ballot(2, 1), accepted));
+        tell(&mut proposer, (node(1), ballot(2, 1), answer(&[(1, 50)], 80, None)));
         assert_eq!(proposer.proposal(), Some(Proposal::Accept(ballot(2, 1), decree)));
     }
 
@@ -435,7 +436,7 @@ mod tests {
     fn a_higher_ballot_ends_an_attempt_and_answers_to_others_do_not_count() {
         let mut proposer = Proposer::new(node(1));
         proposer.begin(goal(), NOW, PATIENCE);
-        proposer.on_answer(node(1), ballot(1, 2), answer(&[], 1, None), &ending(), NOW, PATIENCE);
+        tell(&mut proposer, (node(1), ballot(1, 2), answer(&[], 1, None)));
         assert!(proposer.awaits(node(1)));
         proposer.on_ballot(ballot(1, 2));
         assert!(!proposer.is_busy());

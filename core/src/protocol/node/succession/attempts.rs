@@ -191,16 +191,10 @@ impl Succession {
         profile: &Profile,
     ) {
         let patience = self.patience(liveness, now, profile);
-        if from != self.own && self.proposer.give_up_at() <= now.plus(patience * 3 / 4) {
-            // A slow attempt would otherwise name a coordinator that has died meanwhile, and the
-            // next epoch would have to end before anything commits in it. One that has not answered
-            // and is silent too is doubtful enough.
-            let may_be_lost = |node| node != self.own && node != from && self.ending.is_coordinator(node);
-            self.proposer
-                .leave_out(|node| may_be_lost(node) && liveness.misses(node, now, profile));
-        }
+        let answered = (from, promise.ballot, promise.answer);
+        let is_missed = |node| node != self.own && liveness.misses(node, now, profile);
         self.proposer
-            .on_answer(from, promise.ballot, promise.answer, &self.ending, now, patience);
+            .on_answer(answered, &self.ending, now, patience, is_missed);
         self.say_at = now;
     }
 }

@@ -111,6 +111,9 @@ impl Look<'_> {
                 batch.upto
             )
         });
+        if batch.records.is_empty() {
+            return;
+        }
         let layout = self.layout();
         let changed = layout.next_change_above(Hlc::ZERO);
         for (at, record) in &batch.records {

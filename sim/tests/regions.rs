@@ -107,3 +107,30 @@ fn a_distant_node_coordinates_from_a_cold_start() {
         finished.epochs_us
     );
 }
+
+/// Nodes 3 and 6 give each other their contributions, and would take an exchange for each record.
+#[test]
+fn distant_neighbours_get_a_backlog_from_the_members_that_are_done() {
+    let text = "[world]
+        regions = ['near', 'far']
+        node = [{ region = 'near' }, { region = 'near' }, { region = 'far' },
+                { region = 'near' }, { region = 'near' }, { region = 'near' }]
+        rtt_ms = { near = { far = 250 } }
+        groups = { count = 2, members = [[1, 2, 3], [4, 5, 6]] }
+        load_s = 0.5
+        warm_up_s = 0
+        [workload]
+        kind = 'list-append'
+        keys = 4
+        clients_per_region = 200
+        deadline_ms = 20_000
+        quiet_regions = ['far']
+        arrivals.closed.think_ms = 1000";
+    let scenario = Scenario::parse("neighbours.toml", text, &[]).unwrap();
+    let run = crate::STRICT.run("neighbours", &scenario, 1, |_| {}, &mut |_| {});
+    let report = run.unwrap().report;
+    assert_eq!(report.judgement(), Judgement::Pass, "{:?}", report.violations);
+    assert!(report.transactions.committed > 60, "{:?}", report.transactions);
+    // The run ends when every replica has caught up.
+    assert!(report.virtual_seconds < 3.0, "{} s", report.virtual_seconds);
+}

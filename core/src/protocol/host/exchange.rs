@@ -3,7 +3,7 @@
 //! Each member gets them unasked from its neighbour in the other group. If its evaluation stands
 //! still, it asks for what is missing, one member after the other. The member that was asked also
 //! sends its next contributions for a while, so a dead neighbour costs a time-out only now and
-//! then.
+//! then. It also passes over a neighbour that has fallen far behind the other members.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,6 +14,9 @@ use crate::groups::{Given, GroupBug, GroupSet};
 use crate::handoff::Gift;
 use crate::id::{GroupId, NodeId};
 use crate::time::{Hlc, Monotonic, Timestamp};
+
+/// A member is far ahead of a record if it has evaluated so many times `fetch_after` beyond it.
+const LAG_FETCHES: u32 = 4;
 
 /// Which members the groups of a host ask, and which have asked them.
 #[derive(Clone, Debug, Default)]
@@ -124,7 +127,17 @@ impl Step<'_> {
             .iter()
             .position(|member| *member == neighbour)
             .unwrap_or_default();
-        let asked = members[(place + source.turn) % members.len()];
+        let member = |turn: usize| members[(place + source.turn + turn) % members.len()];
+        // Two distant neighbours work off a backlog at one exchange for each record, long after the
+        // other members are done. One of those can give it all at once.
+        let advanced = first.filter(|first| source.asked != Some(*first));
+        let far = advanced.map(|first| first.hlc.plus(profile.fetch_after * LAG_FETCHES));
+        // Only a front hears how far the members of other groups are.
+        let known = self.host.groups.get(&giver).zip(far);
+        let is_far_ahead = |member: &NodeId| {
+            known.is_some_and(|(group, far)| !group.is_behind(*member, far)) && self.root.hears(*member)
+        };
+        let asked = (0..members.len()).map(member).find(is_far_ahead).unwrap_or(member(0));
         (source.asked, source.due_at) = (first, now.plus(self.root.one_way(asked) * 2));
         let bytes = size_of_val(&records[..]);
         self.host.frames.add(

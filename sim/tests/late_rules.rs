@@ -88,3 +88,9 @@ fn rules_are_added_beside_writes_and_faults() {
     assert!(runs.iter().all(|(_, (has_passed, _))| *has_passed), "{runs:?}");
     assert!(runs.iter().any(|(_, (_, placed))| *placed > 0), "{runs:?}");
 }
+
+/// In this seed a node stops receiving just after it has closed a range.
+#[test]
+fn a_range_is_reopened_soon_if_the_node_that_has_closed_it_goes_deaf() {
+    assert!(swarm(11_785, "").0);
+}

@@ -13,7 +13,7 @@ use super::{Host, Step};
 use crate::groups::decreed::{Closed, LateRules};
 use crate::groups::seating::check_late;
 use crate::groups::{LateBug, Layout, Rule, SeatingError, Unread, Values};
-use crate::id::{Epoch, RequestId};
+use crate::id::{Epoch, NodeId, RequestId};
 use crate::key::KeyRange;
 use crate::names::tracing;
 use crate::query::Scan;
@@ -254,7 +254,14 @@ impl Step<'_> {
             .iter()
             .take_while(|member| **member < own);
         let turn = STAGGER * before.filter(|member| self.root.hears(**member)).count() as u32;
-        closed.by == own || now.since(seen_at) > turn + ATTEMPT_MAX * self.root.hears(closed.by).into()
+        closed.by == own || now.since(seen_at) > turn + ATTEMPT_MAX * self.keeps_up(closed.by).into()
+    }
+
+    /// Whether a member can finish an attempt. One that receives nothing is still heard.
+    fn keeps_up(&self, member: NodeId) -> bool {
+        let evaluated = self.root.row_of(member).map_or(Hlc::ZERO, |row| row.evaluated);
+        let lag_max = self.root.profile().suspect_after * 2;
+        self.root.hears(member) && evaluated.max(self.root.epoch_start()).plus(lag_max) >= self.root.watermark()
     }
 
     /// What the next decree should say for the attempt; `None` while its ranges are being read.

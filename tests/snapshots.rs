@@ -4,10 +4,11 @@
 use crate::cluster;
 
 use cluster::{Answer, Cluster, node};
-use plimsoll::id::{NodeId, RequestId};
+use plimsoll::id::{Epoch, NodeId, RequestId};
 use plimsoll::protocol::config::Profile;
-use plimsoll::protocol::message::{Gone, Message};
+use plimsoll::protocol::message::{Gone, Message, SnapshotRequest};
 use plimsoll::protocol::{Change, Doubt, Reply};
+use plimsoll::time::Hlc;
 
 const N1: NodeId = NodeId::new(1);
 const N2: NodeId = NodeId::new(2);
@@ -168,6 +169,25 @@ fn a_crash_at_any_moment_of_the_transfer_loses_nothing_but_time() {
         assert_agree(&cluster, 43);
     }
     assert!((1..14).contains(&restored), "{restored} of 14 crashes came after it");
+}
+
+/// A node that crashes again and again ends epochs faster than a distant one hears of them.
+#[test]
+fn a_snapshot_is_served_to_a_node_in_another_epoch() {
+    let mut cluster = away();
+    let present = cluster.node(N1).membership().epoch;
+    assert!(present > Epoch::FIRST);
+    for epoch in [Epoch::FIRST, present.next()] {
+        let request = SnapshotRequest {
+            epoch,
+            above: Hlc::ZERO,
+            bound: None,
+            cursor: Vec::new(),
+        };
+        cluster.receive(N1, N3, vec![Message::SnapshotRequest(request)]);
+        run_for(&mut cluster, 10);
+        assert_eq!(std::mem::take(&mut cluster.served).len(), 1, "{epoch}");
+    }
 }
 
 #[test]

@@ -213,7 +213,8 @@ impl GroupState {
 
     /// Handles a message of another epoch. If the epoch has ended here, this node completes and
     /// serves its streams, and tells nodes that are still in it which decrees followed. If it is a
-    /// later epoch, this node drops the message, and waits for the decrees.
+    /// later epoch, this node drops the message, and waits for the decrees. A snapshot is served in
+    /// either case, since epochs may change faster than a distant node hears of them.
     pub(super) fn on_other_epoch(
         &mut self,
         process: &Process,
@@ -224,6 +225,9 @@ impl GroupState {
     ) {
         let epoch = message.epoch();
         self.counters.other_epoch += 1;
+        if let Message::SnapshotRequest(request) = &message {
+            self.on_snapshot_request(from, request.clone(), effects);
+        }
         if epoch > self.membership().epoch {
             return;
         }

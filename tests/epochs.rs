@@ -621,3 +621,23 @@ fn a_slow_attempt_names_no_coordinator_that_has_died_meanwhile() {
     assert!(now_ms > 4_000, "the attempt is slow");
     assert_eq!(coordinators(&cluster, 1), [node(1), node(2)]);
 }
+
+#[test]
+fn the_end_of_a_stream_is_fetched_from_the_member_that_has_voted() {
+    let mut cluster = warm(7);
+    // Only the last node gets the record, and nobody hears of that before the epoch is fenced.
+    cluster
+        .cuts
+        .extend((2..=6).flat_map(|id| [(node(1), node(id)), (node(7), node(id))]));
+    cluster.submit(node(1), 1);
+    cluster.run_until_ms(1_100);
+    [1, 3, 4].into_iter().for_each(|id| cluster.crash(node(id)));
+    cluster.change(node(2), Change::Place(Placement::AtMost(3)));
+    cluster.run_until_ms(1_400);
+    cluster.cuts.clear();
+    cluster.run_until_ms(2_400);
+    for id in [2, 5, 6, 7] {
+        assert!(epoch(&cluster, id) > Epoch::FIRST, "n{id}");
+        assert_eq!(cluster.evaluated[&node(id)].len(), 2, "n{id}");
+    }
+}

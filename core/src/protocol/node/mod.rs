@@ -557,7 +557,7 @@ impl GroupState {
             period.on_time(
                 now.monotonic,
                 &self.config.profile,
-                &later,
+                (&later, self.epochs.succession.voters()),
                 &mut self.links.due,
                 &mut fetches,
             );

@@ -6,6 +6,7 @@
 
 mod ending;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -451,12 +452,12 @@ impl Period {
     /// missing parts to `fetches`.
     ///
     /// `later` are the members of later epochs. They hold everything of an epoch that has ended, or
-    /// can say that it is gone.
+    /// can say that it is gone. `voters` have voted for the end of the present one.
     pub(super) fn on_time(
         &mut self,
         now: Monotonic,
         profile: &Profile,
-        later: &[NodeId],
+        (later, voters): (&[NodeId], Option<&BTreeSet<NodeId>>),
         hurry: &mut Vec<NodeId>,
         fetches: &mut Vec<(NodeId, Fetch)>,
     ) {
@@ -477,11 +478,17 @@ impl Period {
                 continue;
             };
             let after = self.streams[coordinator].received();
-            let asked = match ask {
-                Ask::Node(node) => Some(node),
-                Ask::Holder(turn) => {
-                    // At the end of an epoch, rows do not change. A member that has voted for the
-                    // cut holds everything up to it.
+            let is_filling = matches!(self.stage, Stage::Filling(_));
+            let asked = match (ask, voters.filter(|voters| is_filling && !voters.contains(&self.own))) {
+                (Ask::Node(node), _) => Some(node),
+                // A member that has voted for the cut holds everything up to it. It gets only every
+                // second request, because it may have died since.
+                (Ask::Holder(turn), Some(voters)) if turn % 2 == 1 => {
+                    voters.iter().nth(turn / 2 % voters.len()).copied()
+                }
+                (Ask::Holder(turn), voters) => {
+                    let turn = if voters.is_some() { turn / 2 } else { turn };
+                    // At the end of an epoch, rows do not change.
                     let mut holders = match is_open {
                         true => self.watermark.holders(*coordinator, after),
                         false => {

@@ -458,6 +458,11 @@ impl Succession {
         Some(decree.clone())
     }
 
+    /// The members that have voted in the highest ballot with a vote.
+    pub(super) fn voters(&self) -> Option<&BTreeSet<NodeId>> {
+        self.votes.values().next_back()
+    }
+
     pub(super) fn on_outbid(&mut self, outbid: &message::Outbid) {
         self.proposer.on_ballot(outbid.ballot);
     }

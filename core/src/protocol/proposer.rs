@@ -135,9 +135,9 @@ impl Proposer {
     }
 
     /// Takes in a member's answer to `answered`. Once enough members have answered, the decree is
-    /// fixed. If that has taken long, it names no coordinator that `is_missed` and has not answered,
-    /// unless none would be left. That one may have died meanwhile, and then the next epoch would
-    /// have to end before anything commits in it.
+    /// fixed. If that has taken long, it names no coordinator that `is_missed` and has not
+    /// answered, unless none would be left. That one may have died meanwhile, and then the next
+    /// epoch would have to end before anything commits in it.
     pub(crate) fn on_answer(
         &mut self,
         (member, answered, answer): (NodeId, Ballot, Answer),

@@ -641,3 +641,19 @@ fn the_end_of_a_stream_is_fetched_from_the_member_that_has_voted() {
         assert_eq!(cluster.evaluated[&node(id)].len(), 2, "n{id}");
     }
 }
+
+#[test]
+fn a_vote_brings_the_end_of_the_stream_of_a_coordinator_that_has_died_during_the_attempt() {
+    let mut cluster = warm(3);
+    cluster.set_delay_ms(node(1), node(3), 200);
+    cluster.cuts.insert((node(2), node(1)));
+    cluster.submit(node(2), 1);
+    cluster.run_until_ms(1_020);
+    cluster.crash(node(2));
+    cluster.change(node(1), Change::Place(Placement::AtMost(3)));
+    // Two round trips.
+    cluster.run_until_ms(1_850);
+    assert!(epoch(&cluster, 1) > Epoch::FIRST);
+    assert_eq!(coordinators(&cluster, 1), [1, 2, 3].map(node));
+    assert_eq!(cluster.evaluated[&node(1)].len(), 2);
+}

@@ -147,7 +147,9 @@ impl GroupState {
                     let was_asked = self.epochs.succession.asked() == Some(&decree);
                     self.epochs.succession.on_accept(accept, &mut said);
                     if !was_asked && self.epochs.succession.asked() == Some(&decree) {
-                        let ends = self.epochs.period.ends_for(&decree, from).into_iter();
+                        let (own, profile) = (self.config.id, &self.config.profile);
+                        let is_missed = |node| node != own && process.liveness.misses(node, now.monotonic, profile);
+                        let ends = self.epochs.period.ends_for(&decree, from, is_missed).into_iter();
                         said.extend(ends.map(|(member, append)| (member, Message::Append(append))));
                     }
                 }

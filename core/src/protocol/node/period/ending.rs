@@ -122,12 +122,18 @@ impl Period {
         })
     }
 
-    /// The ends of the streams whose coordinators `decree` removes, each for the members that lack
-    /// it. An end is left out unless this node holds it up to the cut and `proposer` does not.
+    /// The ends of the streams whose coordinators are silent, each for the members that lack it. An
+    /// end is left out unless this node holds it up to the cut and `proposer` does not.
     ///
-    /// These coordinators are silent, and a proposer can only send what it holds itself. The rows
-    /// have had time to show how far each member had heard them.
-    pub(in super::super) fn ends_for(&self, decree: &Decree, proposer: NodeId) -> Vec<(NodeId, Append)> {
+    /// A proposer can only send what it holds itself. A coordinator counts as silent if `decree`
+    /// removes it, or if it `is_missed`, since it may have died during the attempt. The rows have
+    /// had time to show how far each member had heard it.
+    pub(in super::super) fn ends_for(
+        &self,
+        decree: &Decree,
+        proposer: NodeId,
+        is_missed: impl Fn(NodeId) -> bool,
+    ) -> Vec<(NodeId, Append)> {
         let epoch = self.membership.epoch;
         let held_by = |member: NodeId, coordinator: NodeId| {
             let row = self.watermark.matrix().row(member).filter(|row| row.epoch == epoch);
@@ -136,8 +142,8 @@ impl Period {
         let mut ends = Vec::new();
         for (coordinator, cut) in &decree.cut {
             let stream = self.streams.get(coordinator);
-            let is_removed = !decree.coordinators.contains(coordinator);
-            let stream = stream.filter(|stream| is_removed && stream.durable() >= *cut);
+            let is_silent = !decree.coordinators.contains(coordinator) || is_missed(*coordinator);
+            let stream = stream.filter(|stream| is_silent && stream.durable() >= *cut);
             let Some(stream) = stream.filter(|_| held_by(proposer, *coordinator) < *cut) else {
                 continue;
             };

@@ -213,9 +213,16 @@ fn a_pending_record_holds_up_only_what_may_read_its_writes() {
 fn repetitions_that_wait_for_each_other_do_not_take_an_exchange_each() {
     let exchanges = |records_per_id: u8| {
         let (mut groups, mut exchanges) = (Groups::new(), 0);
-        let ring = [pay(10, 20, 1), pay(20, 30, 1), pay(30, 10, 1)];
+        // Each group is the home of one payment, and a partner in another.
+        let ring = [(1, 10, 20), (2, 20, 30), (3, 30, 10)].map(|(home, from, to)| {
+            let mut payment = admitted(home, &pay(from, to, 1));
+            let mark = Key::from(vec![0xff, 0xff, b'@', b'h', home]);
+            payment.footprint = payment.footprint.read(mark);
+            assert_eq!(Route::of(&payment, groups.layout.map()).home, GroupId::new(home.into()));
+            payment
+        });
         for place in 0..3 * records_per_id {
-            groups.add(place, admitted(place % 3, &ring[usize::from(place % 3)]), GroupId::ROOT);
+            groups.add(place, ring[usize::from(place % 3)].clone(), GroupId::ROOT);
         }
         while groups.ended.len() < 3 * usize::from(records_per_id) {
             groups.round(true, || false);

@@ -47,7 +47,7 @@ const PLACE: &str = "PLIMSOLL_HOSTILE_PLACE";
 const NODES: u32 = 3;
 const ROUND: Duration = Duration::from_secs(5);
 const SHORT_ROUND: Duration = Duration::from_secs(3);
-/// What a node holds at most beside these callers, as `docs/reference/performance.md` says.
+/// What a node may hold in memory beside these callers.
 const RESIDENT_MAX: u64 = 1 << 30;
 const HONEST_EVERY: Duration = Duration::from_millis(20);
 const ROWS: u32 = 100_000;

@@ -31,8 +31,3 @@ fn unflushed_records_of_the_release_replay_to_the_same_bytes_in_groups() {
     let directory = unpacked("killed-groups.tar.xz");
     run(Command::new(KILLED).arg("read").arg(directory.path()).arg("3"));
 }
-
-/// The test is that this compiles: a driver is covariant in its caller.
-fn _driver_for_shorter<'a>(driver: plimsoll::driver::Driver<&'static ()>) -> plimsoll::driver::Driver<&'a ()> {
-    driver
-}

@@ -219,7 +219,7 @@ def edit(work: Path, build: tuple[str, ...] = ("--profile=test", "-pplimsoll-sim
 
     first = our_seconds()
     report("s for the first build of our crates", first)
-    handler = copy / "core/src/protocol/node/requests.rs"
+    handler = copy / "crates/protocol/src/node/requests.rs"
     edited, count = re.subn(r"fn on_submit\([^{]*\{\n", r"\g<0>std::hint::black_box(());\n", handler.read_text())
     assert count == 1, "the handler of submissions is in that file"
     handler.write_text(edited)

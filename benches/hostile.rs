@@ -25,15 +25,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use plimsoll::Plimsoll;
 use plimsoll::id::{ClusterId, NodeId};
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::limits::FOOTPRINT_KEYS_MAX;
 use plimsoll::net::{
     Address, Authority, Bounds, Caller, ClientConnection, Credentials, CredentialsFiles, Endpoint, Issued,
 };
-use plimsoll::protocol::{Query, ReadMode, Scan};
+use plimsoll::query::{Query, ReadMode, Scan};
 use plimsoll::thunk::{Merge, Operator, Put};
-use plimsoll::{Plimsoll, codec};
+use plimsoll_core::codec;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep, timeout};

@@ -8,9 +8,9 @@
 use std::error::Error;
 use std::path::Path;
 
-use plimsoll::codec::{decode_value, encode_value};
 use plimsoll::prelude::*;
 use plimsoll::thunk::Put;
+use plimsoll::{decode_value, encode_value};
 use serde::{Deserialize, Serialize};
 
 const ACCOUNTS: u32 = 100;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use plimsoll::Plimsoll;
 use plimsoll::key::{Key, KeyRange, Value};
-use plimsoll::protocol::{Query, ReadMode, Scan};
+use plimsoll::query::{Query, ReadMode, Scan};
 use plimsoll::runtime::{Batch, SubmitError, Watch, WatchError};
 use plimsoll::thunk::{Delete, Put};
 use plimsoll::time::Timestamp;

@@ -106,7 +106,7 @@
 //!   [`staged`](Plimsoll::staged) transaction reads and decides in the client, and a
 //!   [`dry_run`](Plimsoll::dry_run) has no effect.
 //! - **Reading**: [`row`](Plimsoll::row) and [`rows`](Plimsoll::rows) in a
-//!   [`ReadMode`](protocol::ReadMode), [`query`](Plimsoll::query) functions that run beside the
+//!   [`ReadMode`](query::ReadMode), [`query`](Plimsoll::query) functions that run beside the
 //!   data, and their [`live`](Plimsoll::live) form. A [`snapshot`](Plimsoll::snapshot) serves
 //!   several reads, and a [`watch`](Plimsoll::watch) delivers every change. See [`guide::reads`].
 //! - **Raw keys and values**: [`get`](Plimsoll::get), [`scan`](Plimsoll::scan),
@@ -123,11 +123,8 @@
 //! - **Deploying** new code by a rolling restart: [`deploy_plan`](Plimsoll::deploy_plan), and
 //!   `docs/operate/upgrading.md`.
 //!
-//! [`machinery`] has the parts of which the library is made, such as the protocol core, which does
-//! no I/O. `docs/internals/architecture.md` describes how they fit together, and
+//! `docs/internals/architecture.md` describes the parts of which the library is made, and
 //! `docs/internals/protocol.md` argues why the protocol is safe.
-
-use plimsoll_core::encoding;
 
 mod blocking;
 pub mod guide;
@@ -137,36 +134,90 @@ pub mod runtime;
 #[doc(hidden)]
 pub mod text;
 
-#[doc(inline)]
-pub use plimsoll_core::{action, groups, id, key, limits, query, role, schedule, table, thunk, time, transaction};
-#[doc(hidden)]
-pub use plimsoll_core::{client, codec, driver, executor, handoff, lattice, protocol, quorum, replica, store};
-
-#[doc(inline)]
-pub use plimsoll_core::{
-    client::staged::{Stage, Staging},
-    codec::{decode_value, encode_value},
-    executor::Known,
-    protocol::{Change, Refusal, config::Profile},
-};
+pub use plimsoll_core::codec::{decode_value, encode_value};
+pub use plimsoll_core::limits;
+pub use plimsoll_engine::client::staged::{Stage, Staging};
+pub use plimsoll_engine::executor::Known;
+pub use plimsoll_protocol::config::Profile;
+pub use plimsoll_protocol::{Change, Refusal};
 pub use runtime::Plimsoll;
 
-/// The parts of which the library is made: for other drivers of the protocol, such as a simulator.
-/// A program that uses a database needs few of them. They change more often than the rest.
-///
-/// All of them are also at the top of the crate: `plimsoll::protocol` is
-/// `plimsoll::machinery::protocol`.
-pub mod machinery {
-    #[doc(inline)]
-    pub use plimsoll_core::{client, codec, driver, executor, handoff, lattice, protocol, quorum, replica, store};
+/// Effects outside the database, such as a payment or a mail, that follow a commit.
+pub mod action {
+    #[cfg(feature = "macros")]
+    pub use plimsoll_core::action::action;
+    pub use plimsoll_core::action::{ACTIONS, Action, ActionError, ActionId, Failed, Pending, Run};
+}
+
+/// Partitioned data: which group owns a key, which nodes hold a group, and what groups tell each
+pub mod groups {
+    pub use plimsoll_core::groups::{GroupMap, GroupsError, Rule};
+}
+
+/// Names of things: nodes, epochs, clusters, transactions and client requests.
+pub mod id {
+    pub use plimsoll_core::id::{
+        ClusterId, Epoch, GenesisId, GroupId, NoTransactionId, NodeId, StorageId, TransactionId,
+    };
+}
+
+/// Keys, values and ranges of keys.
+pub mod key {
+    pub use plimsoll_core::key::{Direction, Key, KeyRange, SYSTEM_PREFIX, Value};
+}
+
+/// What is read, and at which snapshot.
+pub mod query {
+    pub use plimsoll_core::query::{NoReadMode, Query, ReadMode, Scan};
+}
+
+/// The roles that certificates give, and the names of clients.
+pub mod role {
+    pub use plimsoll_core::role::{Client, ClientName, InvalidName, Role, Scope};
+}
+
+/// Transactions that run at a later time.
+pub mod schedule {
+    pub use plimsoll_core::schedule::{FAILURES, Failure, JOBS, Job, JobId};
+}
+
+/// Typed tables over raw keys.
+pub mod table {
+    pub use plimsoll_core::table::{
+        ComponentOf, Cursor, Definition, Feed, FeedMark, Index, IndexEntries, IndexedTable, Indexes, Indexing,
+        InvalidCursor, InvalidFeedMark, KeyError, Migration, Number, Page, PrefixOf, Row, RowError, Table, TableKey,
+        Taken, catalog,
+    };
+}
+
+/// Thunks: transactions as deterministic functions.
+pub mod thunk {
+    #[cfg(feature = "arrow")]
+    pub use plimsoll_core::thunk::arrow;
+    pub use plimsoll_core::thunk::{
+        Append, CompareAndSet, Delete, DeleteRange, Direction, Entry, Evaluation, Expected, FootprintError,
+        FormatError, Gave, Get, Increment, IndexedRandom, Intent, Merge, Operation, Operations, Operator,
+        OperatorError, Partitions, Put, PutIfAbsent, QueryFn, RESERVED_PREFIX, Refuse, Registry, RegistryError,
+        Resolution, Rng, RngExt, SliceRandom, Thunk, ThunkList, UnknownThunk, Write, Written,
+    };
+}
+
+/// Time: hybrid timestamps, the clock that issues them, and the two clocks that every step gets.
+pub mod time {
+    pub use plimsoll_core::time::{Hlc, NoBound, NoTimestamp, Timestamp, WallTime};
+}
+
+/// A transaction as it is stored and sent, and its outcome.
+pub mod transaction {
+    pub use plimsoll_core::transaction::{Abort, Footprint, Outcome, ThunkId, Versioned};
 }
 
 /// The names that the code written by `#[thunk]` uses.
 #[cfg(feature = "macros")]
 #[doc(hidden)]
 pub mod macros {
-    pub use plimsoll_core::internal::fields::{FieldSlot, element, read_fields};
-    pub use plimsoll_core::internal::schema::Probed;
+    pub use plimsoll_engine::internal::fields::{FieldSlot, element, read_fields};
+    pub use plimsoll_engine::internal::schema::Probed;
     pub use serde::{self, Deserialize, Serialize};
 
     use crate::transaction::Abort;
@@ -208,7 +259,7 @@ pub mod macros {
 
     impl<T, E: serde::de::DeserializeOwned> Refuses for Returns<Result<T, E>> {
         fn refusal_type(self) -> Option<Probed> {
-            Some(plimsoll_core::internal::schema::probed::<E>())
+            Some(plimsoll_engine::internal::schema::probed::<E>())
         }
     }
 }
@@ -220,7 +271,7 @@ struct Readme;
 
 /// Runs those examples of the core's documentation that need the prelude or a database.
 #[cfg(doctest)]
-#[doc = include_str!("../core/src/table/examples/index.md")]
-#[doc = include_str!("../core/src/table/examples/key.md")]
-#[doc = include_str!("../core/src/table/examples/row.md")]
+#[doc = include_str!("../crates/core/src/table/examples/index.md")]
+#[doc = include_str!("../crates/core/src/table/examples/key.md")]
+#[doc = include_str!("../crates/core/src/table/examples/row.md")]
 struct CoreExamples;

@@ -20,14 +20,16 @@
 //! # }
 //! ```
 
-pub use crate::id::TransactionId;
-pub use crate::key::{Key, KeyRange, Value};
-pub use crate::protocol::{Query, ReadMode, Scan};
 pub use crate::runtime::{Committed, Plimsoll, SubmitError};
-pub use crate::table::{Row, Table, TableKey};
-pub use crate::thunk::{Direction, Evaluation, IndexedRandom as _, Rng as _, RngExt as _, SliceRandom as _, Thunk};
-pub use crate::time::Timestamp;
-pub use crate::transaction::{Abort, Footprint};
+pub use plimsoll_core::id::TransactionId;
+pub use plimsoll_core::key::{Key, KeyRange, Value};
+pub use plimsoll_core::table::{Row, Table, TableKey};
+pub use plimsoll_core::thunk::{
+    Direction, Evaluation, IndexedRandom as _, Rng as _, RngExt as _, SliceRandom as _, Thunk,
+};
+pub use plimsoll_core::time::Timestamp;
+pub use plimsoll_core::transaction::{Abort, Footprint};
+pub use plimsoll_protocol::{Query, ReadMode, Scan};
 
 /// Makes a transaction of a function.
 ///

@@ -5,8 +5,8 @@
 
 use std::fmt::Debug;
 
-use plimsoll::codec::{decode_value, encode_value};
 use plimsoll::prelude::*;
+use plimsoll::{decode_value, encode_value};
 use proptest::prelude::*;
 use serde::de::DeserializeOwned;
 use serde::de::value::{Error, MapDeserializer};

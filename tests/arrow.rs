@@ -9,17 +9,17 @@ use arrow_array::{
     types::{Int8Type, Int32Type},
 };
 use arrow_schema::{DataType, Field, Metadata, Schema};
-use plimsoll::client;
-use plimsoll::executor::SerialExecutor;
 use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::key::{Key, Value};
 use plimsoll::limits::VALUE_BYTES_MAX;
-use plimsoll::protocol::{Batch, Query};
-use plimsoll::store::MemoryVersions;
 use plimsoll::thunk::arrow::{self, Append, BatchError, Upsert, Upserted};
 use plimsoll::thunk::{Put, Registry, Thunk};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Abort, Record, ThunkId};
+use plimsoll_core::transaction::{Abort, Record, ThunkId};
+use plimsoll_engine::client;
+use plimsoll_engine::executor::SerialExecutor;
+use plimsoll_protocol::{Batch, Query};
+use plimsoll_store::MemoryVersions;
 use proptest::prelude::*;
 
 const START_MS: u64 = 1_800_000_000_000;

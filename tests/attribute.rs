@@ -99,7 +99,7 @@ async fn it_is_submitted_like_any_other() {
     let database = builder.thunk::<Forgets>().open().await.unwrap();
     database
         .submit(&Put {
-            entries: vec![("limit".into(), plimsoll::codec::encode_value(&9_i64).unwrap())],
+            entries: vec![("limit".into(), plimsoll::encode_value(&9_i64).unwrap())],
         })
         .await
         .unwrap();

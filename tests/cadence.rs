@@ -3,9 +3,9 @@
 use crate::cluster;
 
 use cluster::{Cluster, node};
-use plimsoll::id::RequestId;
-use plimsoll::protocol::ReadMode;
-use plimsoll::protocol::config::Profile;
+use plimsoll::Profile;
+use plimsoll::query::ReadMode;
+use plimsoll_core::id::RequestId;
 
 /// The time between two nodes, one way. It is that of a tick.
 const WAY_MS: u64 = 1;

@@ -6,14 +6,14 @@
 use crate::records;
 use crate::store::medium;
 
-use plimsoll::executor::{ChangesQuery, KeyChange, Place, Search, SerialExecutor, SnapshotError, Sought};
 use plimsoll::key::{Key, KeyRange};
 use plimsoll::limits::{CHANGES_RECENT_MAX, CHANGES_WALK_VERSIONS, VERSION_RETENTION};
-use plimsoll::protocol::{Batch, Query};
-use plimsoll::store::versions::{DiskVersions, Flush};
-use plimsoll::store::{History, Versions};
-use plimsoll::thunk::{Delete, Put, Reservations, Reserve};
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_core::thunk::{Delete, Put, Reservations, Reserve};
+use plimsoll_engine::executor::{ChangesQuery, KeyChange, Place, Search, SerialExecutor, SnapshotError, Sought};
+use plimsoll_protocol::{Batch, Query};
+use plimsoll_store::versions::{DiskVersions, Flush};
+use plimsoll_store::{History, Versions};
 use proptest::prelude::*;
 
 use medium::Memory;
@@ -450,7 +450,7 @@ fn what_was_written_above_the_bound_of_a_blocked_replica_is_not_told() {
     let known = stamped(at_ms(10), 1, id_made_at_ms(0, 1), &put);
     let unknown = stamped(at_ms(10), 2, id_made_at_ms(0, 2), &Newer { key: "b".into() });
     for is_watched_before in [true, false] {
-        let versions = plimsoll::store::MemoryVersions::default();
+        let versions = plimsoll_store::MemoryVersions::default();
         let mut executor = SerialExecutor::new(std::sync::Arc::clone(&registry), versions);
         let ask = |executor: &mut Executor| executor.changes(query(front(), 9)).unwrap();
         if is_watched_before {

@@ -5,18 +5,18 @@ use crate::records;
 use std::sync::Arc;
 use std::time::Duration;
 
-use plimsoll::codec::{self, Kind};
-use plimsoll::executor::{
-    Assembly, Checkpoint, Chunk, ChunkCursor, ChunkError, Known, SerialExecutor, SnapshotIntake, SnapshotSource,
-};
 use plimsoll::id::Epoch;
 use plimsoll::key::{Key, KeyRange};
 use plimsoll::limits::{OUTCOME_WINDOW, SNAPSHOT_CHUNK_BYTES_MAX, VALUE_BYTES_MAX, VERSION_RETENTION};
-use plimsoll::protocol::message::SnapshotRequest;
-use plimsoll::protocol::{Batch, ChunkTaken, Query, Scan};
-use plimsoll::store::{History, MemoryVersions};
 use plimsoll::thunk::{Put, Registry};
 use plimsoll::time::Hlc;
+use plimsoll_core::codec::{self, Kind};
+use plimsoll_engine::executor::{
+    Assembly, Checkpoint, Chunk, ChunkCursor, ChunkError, Known, SerialExecutor, SnapshotIntake, SnapshotSource,
+};
+use plimsoll_protocol::message::SnapshotRequest;
+use plimsoll_protocol::{Batch, ChunkTaken, Query, Scan};
+use plimsoll_store::{History, MemoryVersions};
 use proptest::prelude::*;
 use records::{
     Executor, Newer, at_ms, batch, batches, cuts, end_of, evaluate_all, executor, full_registry, id_made_at_ms, newest,

@@ -4,8 +4,8 @@
 use crate::cluster;
 
 use cluster::{Cluster, START_MS, node};
-use plimsoll::protocol::config::Profile;
-use plimsoll::protocol::node::Standing;
+use plimsoll::Profile;
+use plimsoll_protocol::node::Standing;
 
 const HOUR_MS: i64 = 3_600_000;
 const OFF_MS: [i64; 10] = [

@@ -4,10 +4,10 @@
 use crate::cluster;
 
 use cluster::{Answer, Cluster, node};
-use plimsoll::id::{NodeId, RequestId};
-use plimsoll::protocol::config::Profile;
-use plimsoll::protocol::{Change, Doubt, ReadMode, Refusal, Reply};
+use plimsoll::Profile;
 use plimsoll::transaction::ThunkId;
+use plimsoll_core::id::{NodeId, RequestId};
+use plimsoll_protocol::{Change, Doubt, ReadMode, Refusal, Reply};
 
 /// The thunk of every transaction of a script.
 fn test_thunk() -> ThunkId {

@@ -6,15 +6,15 @@ use crate::arbitrary;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use plimsoll::codec::{self, DecodeError, HEADER_BYTES, Header, Kind};
 use plimsoll::id::{ClusterId, Epoch, NodeId, TransactionId};
 use plimsoll::key::{Key, Value};
-use plimsoll::lattice::Row;
 use plimsoll::limits;
-use plimsoll::protocol::frame::{Frame, FrameError};
-use plimsoll::protocol::message::{Accept, Append, Decided, Fetch, Message};
 use plimsoll::time::Hlc;
-use plimsoll::transaction::{Footprint, Record, ThunkId, Transaction};
+use plimsoll_core::codec::{self, DecodeError, HEADER_BYTES, Header, Kind};
+use plimsoll_core::lattice::Row;
+use plimsoll_core::transaction::{Footprint, Record, ThunkId, Transaction};
+use plimsoll_protocol::frame::{Frame, FrameError};
+use plimsoll_protocol::message::{Accept, Append, Decided, Fetch, Message};
 use proptest::collection::vec;
 use proptest::prelude::*;
 

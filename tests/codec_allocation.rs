@@ -10,17 +10,17 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::sync::Arc;
 
-use plimsoll::client;
-use plimsoll::codec::{self, DecodeError, HEADER_BYTES, Header, Kind};
-use plimsoll::executor::{Chunk, ChunkCursor, SerialExecutor};
 use plimsoll::id::{ClusterId, NodeId, TransactionId};
 use plimsoll::key::Value;
-use plimsoll::protocol::Batch;
-use plimsoll::protocol::frame::{Frame, FrameError};
-use plimsoll::store::MemoryVersions;
 use plimsoll::thunk::{CompareAndSet, Delete, Put, Registry};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Record, ThunkId};
+use plimsoll_core::codec::{self, DecodeError, HEADER_BYTES, Header, Kind};
+use plimsoll_core::transaction::{Record, ThunkId};
+use plimsoll_engine::client;
+use plimsoll_engine::executor::{Chunk, ChunkCursor, SerialExecutor};
+use plimsoll_protocol::Batch;
+use plimsoll_protocol::frame::{Frame, FrameError};
+use plimsoll_store::MemoryVersions;
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::TestRunner;
 

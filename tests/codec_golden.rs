@@ -7,14 +7,14 @@
 
 use std::sync::Arc;
 
-use plimsoll::codec::{self, DecodeError, Kind};
 use plimsoll::id::{ClusterId, Epoch, NodeId, TransactionId};
 use plimsoll::key::KeyRange;
-use plimsoll::lattice::{Digest, Row};
-use plimsoll::protocol::frame::{Frame, FrameError};
-use plimsoll::protocol::message::{Append, Declaration, Declared, Fetch, Message};
 use plimsoll::time::Hlc;
-use plimsoll::transaction::{Footprint, Record, ThunkId, Transaction};
+use plimsoll_core::codec::{self, DecodeError, Kind};
+use plimsoll_core::lattice::{Digest, Row};
+use plimsoll_core::transaction::{Footprint, Record, ThunkId, Transaction};
+use plimsoll_protocol::frame::{Frame, FrameError};
+use plimsoll_protocol::message::{Append, Declaration, Declared, Fetch, Message};
 
 /// The bytes of a golden file: hexadecimal digits; spaces and what follows `#` is for the reader.
 fn bytes_of(text: &str) -> Vec<u8> {

@@ -3,10 +3,11 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use plimsoll::Change;
 use plimsoll::Plimsoll;
 use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::key::{Key, KeyRange};
-use plimsoll::protocol::{Change, Query, ReadMode};
+use plimsoll::query::{Query, ReadMode};
 use plimsoll::runtime::{Builder, OpenError, SubmitError};
 use plimsoll::thunk::{Evaluation, Increment, Put, Registry, Resolution, Thunk};
 use plimsoll::transaction::{Abort, Footprint};
@@ -186,7 +187,7 @@ async fn many_clients_move_money_at_once_and_the_sum_stays() {
         .expect("alive");
     let sum: i64 = accounts
         .iter()
-        .map(|(_, value)| plimsoll::codec::decode_value::<i64>(value).expect("as it was put"))
+        .map(|(_, value)| plimsoll::decode_value::<i64>(value).expect("as it was put"))
         .sum();
     assert_eq!(sum, 100 * accounts.len() as i64);
     database.shutdown().await;

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::{Answer, Cluster, START_MS, node};
-use plimsoll::id::{Epoch, NodeId, RequestId};
-use plimsoll::protocol::config::Profile;
-use plimsoll::protocol::decree::{self, Ballot, Decree};
-use plimsoll::protocol::message::{Accept, Append, Message, Prepare};
-use plimsoll::protocol::node::Node;
-use plimsoll::protocol::{Change, Effect, Input, LogEntry, Placement, ReadMode, Reply};
+use plimsoll::Profile;
 use plimsoll::time::Hlc;
-use plimsoll::transaction::Record;
+use plimsoll_core::id::{Epoch, NodeId, RequestId};
+use plimsoll_core::transaction::Record;
+use plimsoll_protocol::decree::{self, Ballot, Decree};
+use plimsoll_protocol::message::{Accept, Append, Message, Prepare};
+use plimsoll_protocol::node::Node;
+use plimsoll_protocol::{Change, Effect, Input, LogEntry, Placement, ReadMode, Reply};
 
 /// Nodes 40 ms apart that have been active for a while.
 fn warm(count: u32) -> Cluster {

@@ -6,15 +6,15 @@ use crate::records;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use plimsoll::client;
-use plimsoll::executor::{ChangesQuery, Known, Place, SerialExecutor, SnapshotError};
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::limits::{ID_AHEAD_MAX, OUTCOME_WINDOW, VERSION_RETENTION};
-use plimsoll::protocol::{Query, Scan};
-use plimsoll::store::MemoryVersions;
+use plimsoll::query::{Query, Scan};
 use plimsoll::thunk::{Append, CompareAndSet, Delete, Get, Increment, Put, Registry, Thunk};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Abort, Outcome, Settlement, ThunkId, Versioned};
+use plimsoll_core::transaction::{Abort, Outcome, Settlement, ThunkId, Versioned};
+use plimsoll_engine::client;
+use plimsoll_engine::executor::{ChangesQuery, Known, Place, SerialExecutor, SnapshotError};
+use plimsoll_store::MemoryVersions;
 use proptest::prelude::*;
 use records::{
     Executor, Newer, Stamped, at_ms, batch, batches, cuts, digests, end_of, evaluate_all, executor, full_registry,

@@ -6,18 +6,18 @@ use std::sync::Arc;
 use crate::records;
 use crate::store::medium;
 
-use plimsoll::executor::{Assembly, Checkpoint, Chunk, ChunkCursor, SerialExecutor, SnapshotError};
 use plimsoll::id::TransactionId;
 use plimsoll::key::{Key, KeyRange};
 use plimsoll::limits::VERSION_RETENTION;
-use plimsoll::protocol::{Evaluated, Query, Scan};
-use plimsoll::replica::{DiskState, ReplicaState, StateOptions};
-use plimsoll::store::disk::SimulatedDisk;
-use plimsoll::store::versions::{DiskVersions, Flush};
-use plimsoll::store::{History, StoreError, Versions};
 use plimsoll::thunk::{Get, Increment, Put};
 use plimsoll::time::Hlc;
 use plimsoll::transaction::Outcome;
+use plimsoll_engine::executor::{Assembly, Checkpoint, Chunk, ChunkCursor, SerialExecutor, SnapshotError};
+use plimsoll_engine::replica::{DiskState, ReplicaState, StateOptions};
+use plimsoll_protocol::{Evaluated, Query, Scan};
+use plimsoll_store::disk::SimulatedDisk;
+use plimsoll_store::versions::{DiskVersions, Flush};
+use plimsoll_store::{History, StoreError, Versions};
 use proptest::prelude::*;
 
 use medium::Memory;
@@ -238,7 +238,7 @@ fn the_outcomes_of_many_flushes_keep_no_files_open() {
     let folder = tempfile::tempdir().expect("there is room");
     let path = folder.path().canonicalize().expect("it exists").join("store");
     let open = || {
-        let disk = plimsoll::store::disk::FolderDisk::open(&path).expect("it is free");
+        let disk = plimsoll_store::disk::FolderDisk::open(&path).expect("it is free");
         let versions = DiskVersions::open(Arc::new(disk), "versions", CACHE_BYTES).expect("they are sound");
         SerialExecutor::open(full_registry(), versions).expect("they are sound")
     };

@@ -3,8 +3,8 @@
 use crate::cluster;
 
 use cluster::{Answer, Cluster, node};
-use plimsoll::protocol::config::Profile;
-use plimsoll::protocol::{Change, ReadMode, Reply};
+use plimsoll::Profile;
+use plimsoll_protocol::{Change, ReadMode, Reply};
 
 /// Three members, of which 3 was cut off, and rests before it coordinates again; 1 is 10 ms away
 /// from it, and 2 is 40 ms. *Gives* the time as well.

@@ -4,12 +4,12 @@
 #![cfg(feature = "macros")]
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
-use plimsoll::codec::encode_value;
-use plimsoll::executor::Known;
+use plimsoll::Known;
+use plimsoll::encode_value;
 use plimsoll::prelude::*;
 use plimsoll::table::Number;
-use plimsoll::thunk::{Guarded, Guards, Increment, Resolution};
 use plimsoll::transaction::ThunkId;
+use plimsoll_core::thunk::{Guarded, Guards, Increment, Resolution};
 use tokio::task::JoinSet;
 
 /// What waits, by its number.

@@ -7,14 +7,14 @@
 use crate::cluster;
 
 use cluster::{Cluster, START_MS, node, transaction};
+use plimsoll::Profile;
 use plimsoll::id::{Epoch, NodeId};
-use plimsoll::protocol::config::Profile;
-use plimsoll::protocol::decree::Decree;
-use plimsoll::protocol::hello::Unwelcome;
-use plimsoll::protocol::message::{Append, Decided, Message};
-use plimsoll::protocol::node::Standing;
-use plimsoll::protocol::{Change, ChangeError, LogEntry, Refusal, Reply};
 use plimsoll::time::Hlc;
+use plimsoll_protocol::decree::Decree;
+use plimsoll_protocol::hello::Unwelcome;
+use plimsoll_protocol::message::{Append, Decided, Message};
+use plimsoll_protocol::node::Standing;
+use plimsoll_protocol::{Change, ChangeError, LogEntry, Refusal, Reply};
 
 const N1: u32 = 1;
 

@@ -8,11 +8,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crdts::CvRDT;
-use plimsoll::codec::{decode_plain, encode_plain, encoded_len};
 use plimsoll::id::{Epoch, NodeId};
-use plimsoll::lattice::{Digest, Matrix, Row};
-use plimsoll::quorum::majority;
 use plimsoll::time::Hlc;
+use plimsoll_core::codec::{decode_plain, encode_plain, encoded_len};
+use plimsoll_core::lattice::{Digest, Matrix, Row};
+use plimsoll_core::quorum::majority;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use plimsoll::Plimsoll;
-use plimsoll::executor::SnapshotError;
 use plimsoll::key::{Key, KeyRange, Value};
-use plimsoll::protocol::{Query, ReadMode, Scan};
-use plimsoll::replica::{DiskState, MemoryState, ReplicaState, StateOptions};
+use plimsoll::query::{Query, ReadMode, Scan};
 use plimsoll::runtime::{ReadError, Snapshot};
-use plimsoll::store::disk::SimulatedDisk;
 use plimsoll::thunk::{Delete, Put};
+use plimsoll_engine::executor::SnapshotError;
+use plimsoll_engine::replica::{DiskState, MemoryState, ReplicaState, StateOptions};
+use plimsoll_store::disk::SimulatedDisk;
 use tokio::time::{sleep, timeout};
 
 use crate::loopback::Cluster;

@@ -5,9 +5,9 @@ use crate::cluster;
 use std::time::Duration;
 
 use cluster::{Answer, Cluster, node};
-use plimsoll::id::{NodeId, RequestId};
-use plimsoll::protocol::config::Profile;
-use plimsoll::protocol::{Change, ChangeError, Effect, Input, Refusal, Reply};
+use plimsoll::Profile;
+use plimsoll_core::id::{NodeId, RequestId};
+use plimsoll_protocol::{Change, ChangeError, Effect, Input, Refusal, Reply};
 
 /// Nodes 40 ms apart that have been active for a while.
 fn warm(count: u32) -> Cluster {

@@ -7,10 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use loopback::{Cluster, PATIENCE};
+use plimsoll::Change;
 use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
 use plimsoll::key::{Key, KeyRange, Value};
-use plimsoll::protocol::{Change, Query, ReadMode, Scan};
+use plimsoll::query::{Query, ReadMode, Scan};
 use plimsoll::runtime::{ChangeMembersError, OpenError, SubmitError, WatchError};
 use plimsoll::table::Table;
 use plimsoll::thunk::{Evaluation, Put, Thunk};

@@ -3,7 +3,7 @@
 use crate::cluster;
 
 use cluster::{Cluster, node};
-use plimsoll::protocol::config::Profile;
+use plimsoll::Profile;
 
 /// Clients of these nodes submit a transaction every 10 ms, and the third node dies `late_ms`
 /// after one of them, at about 5 s.

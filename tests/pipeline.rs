@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use plimsoll::client;
-use plimsoll::driver::{Caller, ClientShare, Done, Policy, Report, Work, Worker};
 use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::key::{Key, KeyRange};
-use plimsoll::protocol::{Batch, Evaluated, SyncMark};
-use plimsoll::replica::MemoryState;
 use plimsoll::thunk::{Append, Evaluation, Increment, Put, Registry, Thunk};
 use plimsoll::transaction::{Abort, Footprint};
+use plimsoll_engine::client;
+use plimsoll_engine::driver::{Caller, ClientShare, Done, Policy, Report, Work, Worker};
+use plimsoll_engine::replica::MemoryState;
+use plimsoll_protocol::{Batch, Evaluated, SyncMark};
 use proptest::prelude::*;
 use records::{
     Gather, Newer, Stamped, at_ms, batch, batches, cuts, end_of, evaluate_all, executor, full_registry, id_made_at_ms,

@@ -4,9 +4,9 @@
 use crate::cluster;
 
 use cluster::{Answer, Cluster, node};
-use plimsoll::id::{NodeId, RequestId};
-use plimsoll::protocol::config::Profile;
-use plimsoll::protocol::{Change, ChangeError, Placement, Refusal, Reply};
+use plimsoll::Profile;
+use plimsoll_core::id::{NodeId, RequestId};
+use plimsoll_protocol::{Change, ChangeError, Placement, Refusal, Reply};
 
 fn coordinators(cluster: &Cluster, at: u32) -> Vec<NodeId> {
     cluster.node(node(at)).membership().coordinators.clone()

@@ -10,14 +10,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Duration;
 
+use plimsoll::Change;
+use plimsoll::Known;
 use plimsoll::Plimsoll;
-use plimsoll::executor::Known;
 use plimsoll::id::TransactionId;
-use plimsoll::protocol::Change;
-use plimsoll::protocol::node::{Standing, Stop};
 use plimsoll::runtime::SubmitError;
 use plimsoll::thunk::{Evaluation, Put, Resolution, Thunk};
 use plimsoll::transaction::{Abort, Footprint, Outcome};
+use plimsoll_protocol::node::{Standing, Stop};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 

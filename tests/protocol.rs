@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use cluster::{Answer, Cluster, START_MS, ms, node};
-use plimsoll::id::{Epoch, RequestId};
-use plimsoll::lattice::Row;
 use plimsoll::limits::{FRAME_BYTES_MAX, RECORD_BYTES_MAX};
-use plimsoll::protocol::config::{Membership, Profile};
-use plimsoll::protocol::message::{Append, Message};
-use plimsoll::protocol::node::Standing;
-use plimsoll::protocol::{ReadMode, Refusal, Reply};
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_core::id::{Epoch, RequestId};
+use plimsoll_core::lattice::Row;
+use plimsoll_protocol::config::{Membership, Profile};
+use plimsoll_protocol::message::{Append, Message};
+use plimsoll_protocol::node::Standing;
+use plimsoll_protocol::{ReadMode, Refusal, Reply};
 use tracing::span::{self, Attributes, Id};
 use tracing::{Event, Level, Metadata, Subscriber, subscriber};
 

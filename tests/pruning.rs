@@ -5,10 +5,10 @@ use crate::cluster;
 use std::collections::BTreeMap;
 
 use cluster::{Cluster, node};
-use plimsoll::id::{NodeId, RequestId};
-use plimsoll::protocol::config::Profile;
-use plimsoll::protocol::{Change, LogEntry, Recovered};
+use plimsoll::Profile;
 use plimsoll::time::Hlc;
+use plimsoll_core::id::{NodeId, RequestId};
+use plimsoll_protocol::{Change, LogEntry, Recovered};
 
 const N1: NodeId = NodeId::new(1);
 const N2: NodeId = NodeId::new(2);

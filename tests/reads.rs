@@ -9,11 +9,12 @@ use std::thread;
 use std::time::Duration;
 
 use loopback::Cluster;
+use plimsoll::Known;
 use plimsoll::Plimsoll;
-use plimsoll::executor::Known;
+use plimsoll::Refusal;
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::limits::QUERY_PARTS_MAX;
-use plimsoll::protocol::{Query, ReadMode, Refusal, Scan};
+use plimsoll::query::{Query, ReadMode, Scan};
 use plimsoll::runtime::{ReadError, Unavailable};
 use plimsoll::table::Table;
 use plimsoll::thunk::{Evaluation, Get, Put, Thunk};

@@ -6,16 +6,16 @@ use crate::records;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use plimsoll::client;
-use plimsoll::executor::{Known, SerialExecutor, Status, content_of};
 use plimsoll::id::TransactionId;
 use plimsoll::key::Value;
 use plimsoll::limits::{ID_AHEAD_MAX, OUTCOME_WINDOW, OUTPUT_BYTES_MAX, VALUE_BYTES_MAX};
-use plimsoll::protocol::Batch;
-use plimsoll::store::MemoryVersions;
-use plimsoll::thunk::{CompareAndSet, Evaluation, Get, Increment, Put, Registry, Resolution, Resolve, Thunk};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Abort, Footprint, Outcome, Record, Settlement, ThunkId, Transaction};
+use plimsoll_core::thunk::{CompareAndSet, Evaluation, Get, Increment, Put, Registry, Resolution, Resolve, Thunk};
+use plimsoll_core::transaction::{Abort, Footprint, Outcome, Record, Settlement, ThunkId, Transaction};
+use plimsoll_engine::client;
+use plimsoll_engine::executor::{Known, SerialExecutor, Status, content_of};
+use plimsoll_protocol::Batch;
+use plimsoll_store::MemoryVersions;
 use proptest::prelude::*;
 use records::{
     Executor, Stamped, at_ms, batch, batches, cuts, end_of, executor, id_made_at_ms, newest, records, stamped, step,
@@ -429,7 +429,7 @@ impl Model {
         if !Resolve::is(&transaction.thunk) {
             return Ok(());
         }
-        let target = plimsoll::codec::decode_value::<Resolve>(&transaction.arguments);
+        let target = plimsoll::decode_value::<Resolve>(&transaction.arguments);
         let target = target.expect("a resolving record").target;
         if target == id || Self::is_too_early(target, at.hlc) {
             prop_assert!(matches!(end.outcome, Outcome::Aborted(_)), "{:?}", end);

@@ -12,19 +12,19 @@ use std::time::Duration;
 
 use loopback::{Cluster, PATIENCE};
 use plimsoll::Plimsoll;
-use plimsoll::client::staged::Stage;
+use plimsoll::Stage;
 use plimsoll::id::NodeId;
 use plimsoll::key::{KeyRange, Value};
 use plimsoll::net::{Authority, Caller, Certificate, Credentials, CredentialsFiles, Issued, REVOKED};
 use plimsoll::prelude::thunk;
-use plimsoll::protocol::{Change, Refusal};
 use plimsoll::role::{Client, Role, Scope};
 use plimsoll::runtime::{ChangeMembersError, SubmitError};
-use plimsoll::thunk::{Delete, Evaluation, Put, Reserve, Restoring, Thunk};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Abort;
-use plimsoll_core::internal::Administer;
-use plimsoll_core::internal::restores::IMPORTING;
+use plimsoll::{Change, Refusal};
+use plimsoll_core::thunk::{Delete, Evaluation, Put, Reserve, Restoring, Thunk};
+use plimsoll_engine::internal::Administer;
+use plimsoll_engine::internal::restores::IMPORTING;
 use tokio::time::{sleep, timeout};
 
 const PAGE: &str = include_str!("../docs/operate/security.md");

@@ -4,7 +4,7 @@
 use std::pin::pin;
 
 use futures_util::StreamExt;
-use plimsoll::client::staged::Staging;
+use plimsoll::Staging;
 use plimsoll::prelude::*;
 use plimsoll::thunk::Increment;
 
@@ -27,7 +27,7 @@ async fn handlers_submit_read_watch_and_stage_with_what_they_have_captured() {
     let visits = handled(async move {
         handle.submit(&visit(&page)).await.unwrap();
         // A stage that uses something captured: a closure that gives a future which owns it.
-        let stages = move |stage: plimsoll::client::staged::Stage| {
+        let stages = move |stage: plimsoll::Stage| {
             let page = page.clone();
             async move {
                 let key = format!("visits/{page}");

@@ -1,5 +1,5 @@
 //! Clients whose transactions are costly, beside others: over a cluster on loopback. The rules of
-//! their shares are tested in `core/src/engine/quota/share.rs`.
+//! their shares are tested in `crates/engine/src/engine/quota/share.rs`.
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 

@@ -4,11 +4,11 @@
 use crate::cluster;
 
 use cluster::{Answer, Cluster, node};
-use plimsoll::id::RequestId;
-use plimsoll::protocol::config::Profile;
-use plimsoll::protocol::{Change, ChangeError, LogEntry, Refusal, Reply};
+use plimsoll::Profile;
 use plimsoll::time::Timestamp;
-use plimsoll::transaction::{ThunkId, Transaction};
+use plimsoll_core::id::RequestId;
+use plimsoll_core::transaction::{ThunkId, Transaction};
+use plimsoll_protocol::{Change, ChangeError, LogEntry, Refusal, Reply};
 
 /// Three nodes of which these stand still before a transaction. *Gives* its place as well.
 fn poisoned(nodes: &[u32]) -> (Cluster, Timestamp) {

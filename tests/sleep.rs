@@ -3,7 +3,7 @@
 use crate::cluster;
 
 use cluster::{Cluster, node};
-use plimsoll::protocol::config::Profile;
+use plimsoll::Profile;
 
 /// The cluster, after a transaction and 100 s in which nothing was asked of it.
 fn asleep(mut cluster: Cluster) -> Cluster {

@@ -4,11 +4,11 @@
 use crate::cluster;
 
 use cluster::{Answer, Cluster, node};
-use plimsoll::id::{Epoch, NodeId, RequestId};
-use plimsoll::protocol::config::Profile;
-use plimsoll::protocol::message::{Gone, Message, SnapshotRequest};
-use plimsoll::protocol::{Change, Doubt, Reply};
+use plimsoll::Profile;
 use plimsoll::time::Hlc;
+use plimsoll_core::id::{Epoch, NodeId, RequestId};
+use plimsoll_protocol::message::{Gone, Message, SnapshotRequest};
+use plimsoll_protocol::{Change, Doubt, Reply};
 
 const N1: NodeId = NodeId::new(1);
 const N2: NodeId = NodeId::new(2);

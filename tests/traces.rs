@@ -4,7 +4,7 @@
 use crate::cluster;
 
 use cluster::{Cluster, node};
-use plimsoll::protocol::config::Profile;
+use plimsoll::Profile;
 
 #[test]
 fn a_trace_names_the_coordinator_over_the_longest_link() {

@@ -7,14 +7,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use plimsoll::Plimsoll;
+use plimsoll::Refusal;
 use plimsoll::id::{ClusterId, NodeId};
 use plimsoll::key::Key;
 use plimsoll::net::{Address, Authority, Credentials};
-use plimsoll::protocol::Refusal;
 use plimsoll::runtime::{OpenError, ReadError, ReplicaStatus, SubmitError};
-use plimsoll::store::StoreError;
 use plimsoll::thunk::{Evaluation, Registry, RegistryError, Thunk};
 use plimsoll::transaction::{Abort, Footprint, ThunkId};
+use plimsoll_store::StoreError;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
@@ -203,7 +203,7 @@ async fn deposit(node: &Plimsoll) -> i64 {
 
 async fn balance(database: &Plimsoll) -> i64 {
     let value = database.get("balance").await.expect("alive").expect("it was put");
-    plimsoll::codec::decode_value(&value).expect("as it was put")
+    plimsoll::decode_value(&value).expect("as it was put")
 }
 
 #[tokio::test(flavor = "multi_thread")]

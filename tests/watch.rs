@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use plimsoll::Plimsoll;
-use plimsoll::executor::KeyChange;
+use plimsoll::Refusal;
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::limits::VERSION_RETENTION;
-use plimsoll::protocol::{Query, ReadMode, Refusal, Scan};
+use plimsoll::query::{Query, ReadMode, Scan};
 use plimsoll::runtime::{Batch, DryRunError, Watch, WatchError};
 use plimsoll::thunk::{CompareAndSet, Delete, Increment, Put};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Abort;
+use plimsoll_engine::executor::KeyChange;
 use tokio::time::{sleep, timeout};
 
 /// Longer than anything here takes, on a machine that has other things to do.

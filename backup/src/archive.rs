@@ -11,9 +11,9 @@ use futures_util::{StreamExt, TryStreamExt};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutResult, parse_url_opts};
-use plimsoll::codec::{self, Decode, Encode, Kind};
-use plimsoll::store::disk::FolderDisk;
-use plimsoll_core::internal::is_stray_file;
+use plimsoll_core::codec::{self, Decode, Encode, Kind};
+use plimsoll_engine::internal::is_stray_file;
+use plimsoll_store::disk::FolderDisk;
 use tokio::time::{Instant, sleep};
 use url::Url;
 

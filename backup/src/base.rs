@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use plimsoll::Plimsoll;
 use plimsoll::key::{Key, KeyRange};
-use plimsoll::protocol::{ReadMode, Scan};
+use plimsoll::query::{ReadMode, Scan};
 use plimsoll::time::{Hlc, Timestamp};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -99,9 +99,9 @@ async fn read_entries(
 
 #[cfg(test)]
 mod tests {
-    use plimsoll::codec::{Kind, decode};
     use plimsoll::key::Value;
     use plimsoll::thunk::Put;
+    use plimsoll_core::codec::{Kind, decode};
 
     use super::*;
 

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use futures_util::future::OptionFuture;
 use plimsoll::Plimsoll;
-use plimsoll::codec::{self, Kind};
-use plimsoll::executor::KeyChange;
 use plimsoll::key::{Key, KeyRange};
 use plimsoll::limits::{CHANGES_MAX, VERSION_RETENTION};
 use plimsoll::runtime::{Watch, WatchError};
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_core::codec::{self, Kind};
+use plimsoll_engine::executor::KeyChange;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, sleep};
 

@@ -1,8 +1,8 @@
 //! Why a backup was not written, or a database not restored.
 
-use plimsoll::codec::DecodeError;
 use plimsoll::runtime::{ReadError, SubmitError, WatchError};
 use plimsoll::time::Hlc;
+use plimsoll_core::codec::DecodeError;
 
 /// Why a backup was not written, or a database not restored. What was whole in the archive before
 /// still is.

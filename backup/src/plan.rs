@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use futures_util::{StreamExt, TryStreamExt};
-use plimsoll::executor::KeyChange;
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll_core::internal::FENCED;
+use plimsoll_engine::executor::KeyChange;
+use plimsoll_engine::internal::FENCED;
 
 use crate::archive::{Archive, OBJECTS_AT_ONCE};
 use crate::coverage::{Coverage, Covered, Entries, span_of};

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
 
 use futures_util::{Stream, TryStreamExt};
-use plimsoll::codec::DecodeError;
-use plimsoll::executor::KeyChange;
+use plimsoll::Refusal;
 use plimsoll::id::GroupId;
 use plimsoll::key::{Key, Value};
-use plimsoll::protocol::Refusal;
 use plimsoll::runtime::{Plimsoll, SubmitError};
 use plimsoll::time::Hlc;
-use plimsoll_core::internal::{FENCED, OwnTable};
+use plimsoll_core::codec::DecodeError;
+use plimsoll_engine::executor::KeyChange;
+use plimsoll_engine::internal::{FENCED, OwnTable};
 
 use crate::archive::Archive;
 use crate::coverage::{Base, Entries, bytes_of, name_of_changes, name_of_index, name_of_part};

@@ -5,10 +5,10 @@ use std::future::{Future, ready};
 
 use futures_util::FutureExt;
 use plimsoll::Plimsoll;
-use plimsoll::protocol::ReadMode;
-use plimsoll::protocol::hello::Chain;
+use plimsoll::query::ReadMode;
 use plimsoll::runtime::{ReadError, Unavailable};
 use plimsoll::time::Hlc;
+use plimsoll_protocol::hello::Chain;
 use tokio::sync::oneshot;
 
 use crate::archive::{Archive, encoded};

@@ -5,10 +5,10 @@ use std::time::Duration;
 use plimsoll::id::{GroupId, TransactionId};
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::runtime::{Plimsoll, SubmitError};
-use plimsoll::thunk::{Delete, Put, Restoring, Thunk};
 use plimsoll::transaction::Abort;
-use plimsoll_core::internal::groups::id_at_home;
-use plimsoll_core::internal::{Administer, Erase, FENCED, is_protected, lacks_administer};
+use plimsoll_core::thunk::{Delete, Put, Restoring, Thunk};
+use plimsoll_engine::internal::groups::id_at_home;
+use plimsoll_engine::internal::{Administer, Erase, FENCED, is_protected, lacks_administer};
 use tokio::time::sleep;
 
 use crate::error::BackupError;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use plimsoll::Plimsoll;
-use plimsoll::executor::KeyChange;
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_engine::executor::KeyChange;
 
 use crate::archive::{Archive, OBJECTS_AT_ONCE};
 use crate::coverage::{Coverage, Covered, Entries, base_of, span_of};

@@ -20,13 +20,13 @@ use object_store::{
 use plimsoll::Plimsoll;
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::limits::VALUE_BYTES_MAX;
-use plimsoll::protocol::{Query, ReadMode};
+use plimsoll::query::{Query, ReadMode};
 use plimsoll::runtime::{SubmitError, Watch, WatchError};
-use plimsoll::thunk::{Delete, Increment, Put, Resolution, Restoring};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Abort;
 use plimsoll_backup::{Archive, Backup, BackupError, Keep};
-use plimsoll_core::internal::{Administer, Erase, FENCED};
+use plimsoll_core::thunk::{Delete, Increment, Put, Resolution, Restoring};
+use plimsoll_engine::internal::{Administer, Erase, FENCED};
 use tokio::time::{sleep, timeout};
 
 const KEYS: u64 = 300;

@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use plimsoll::Profile;
 use plimsoll::id::{ClusterId, NodeId};
 use plimsoll::net::{Authority, Caller, Credentials, CredentialsFiles, Issued};
 use plimsoll::prelude::*;
-use plimsoll::protocol::config::Profile;
 use plimsoll::table::Feed;
 use tokio::task::JoinSet;
 use tokio::time::sleep;

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::Output;
 
 use plimsoll::prelude::{KeyRange, ReadMode, Scan};
-use plimsoll::protocol::Query;
+use plimsoll::query::Query;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 

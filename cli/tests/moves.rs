@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use plimsoll::Plimsoll;
 use plimsoll::key::{Key, KeyRange, Value};
-use plimsoll::protocol::{ReadMode, Scan};
+use plimsoll::query::{ReadMode, Scan};
 use plimsoll::thunk::Put;
 use plimsoll::time::{Hlc, Timestamp};
 use rustix::process::{Pid, Signal, kill_process};

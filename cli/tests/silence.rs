@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::support::{Cluster, PATIENCE};
 use plimsoll::Plimsoll;
-use plimsoll::protocol::ReadMode;
+use plimsoll::query::ReadMode;
 use plimsoll::thunk::Get;
 use rustix::process::Signal;
 use tokio::time::{Instant, timeout};

@@ -70,7 +70,7 @@ async fn tables_rows_and_keys_are_shown_with_their_types() {
         "\"stock\\x00a\\x00\\x00\"\t\"\\xfb\\xe8\\x03\\x18H\"\n"
     );
     assert_eq!(
-        plimsoll::codec::encode_value(&1_000_u32).unwrap().as_bytes(),
+        plimsoll::encode_value(&1_000_u32).unwrap().as_bytes(),
         b"\xfb\xe8\x03\x18H"
     );
 }

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU64;
 
 use plimsoll::key::KeyRange;
-use plimsoll::protocol::{Query, Scan};
+use plimsoll::query::{Query, Scan};
 use plimsoll::runtime::{ReadError, Snapshot};
 use plimsoll::schedule::JobId;
 use plimsoll::time::Hlc;
-use plimsoll_core::internal::actions::{self, Tally};
+use plimsoll_engine::internal::actions::{self, Tally};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;

@@ -1,16 +1,16 @@
 //! Transactions: those of any registered thunk, several operations as one, and what became of them.
 
 use axum::http::{HeaderMap, StatusCode, Uri};
+use plimsoll::Known;
 use plimsoll::Plimsoll;
-use plimsoll::executor::Known;
 use plimsoll::id::TransactionId;
 use plimsoll::key::{Key, Value};
 use plimsoll::runtime::SubmitError;
 use plimsoll::thunk::{Entry, Expected, Gave, Intent, Operation, Operations, Operator, Registry, Resolution, Written};
 use plimsoll::transaction::{Outcome, ThunkId};
-use plimsoll_core::internal::client::is_internal;
-use plimsoll_core::internal::handle::Handle;
-use plimsoll_core::internal::restores::marking;
+use plimsoll_engine::internal::client::is_internal;
+use plimsoll_engine::internal::handle::Handle;
+use plimsoll_engine::internal::restores::marking;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};

@@ -9,9 +9,9 @@ use axum::http::request::Parts;
 use plimsoll::Plimsoll;
 use plimsoll::key::Key;
 use plimsoll::role::Client;
-use plimsoll::table::range_of;
 use plimsoll::thunk::RESERVED_PREFIX;
 use plimsoll::transaction::Abort;
+use plimsoll_core::table::range_of;
 use serde_json::Value as Json;
 
 use crate::aborts;

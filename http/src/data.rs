@@ -8,10 +8,10 @@ use axum::http::header::{CONTENT_RANGE, CONTENT_TYPE, ETAG};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use plimsoll::key::{Key, Value};
-use plimsoll::protocol::Query;
+use plimsoll::query::Query;
 use plimsoll::runtime::Rows;
 use plimsoll::thunk::{Delete, Gave, Operation, Operator, Put};
-use plimsoll_core::internal::plain_at;
+use plimsoll_engine::internal::plain_at;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::io::{Result, Write};
 use std::str::FromStr;
 
-use plimsoll::codec::Datum;
+use plimsoll_core::codec::Datum;
 use serde::de::{Deserialize, Deserializer, Error};
 use serde_json::ser::Formatter;
 use serde_json::value::RawValue;

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;
 
 use plimsoll::Plimsoll;
-use plimsoll::protocol::Scan;
+use plimsoll::query::Scan;
 use plimsoll::runtime::{ReadError, Snapshot};
 use plimsoll::table::catalog::TABLES;
-use plimsoll_core::internal::feeds::{FeedLag, feeds, lags};
+use plimsoll_engine::internal::feeds::{FeedLag, feeds, lags};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;

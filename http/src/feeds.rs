@@ -8,10 +8,10 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use plimsoll::Plimsoll;
-use plimsoll::protocol::{Query, ReadMode};
+use plimsoll::query::{Query, ReadMode};
 use plimsoll::runtime::{FeedError, ReadError};
 use plimsoll::table::FeedMark;
-use plimsoll_core::internal::feeds::{Consumer, Consuming, FeedName, RawBatch, feeds, is_among};
+use plimsoll_engine::internal::feeds::{Consumer, Consuming, FeedName, RawBatch, feeds, is_among};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 

@@ -8,11 +8,11 @@ use axum::http::StatusCode;
 use axum::response::Html;
 use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
-use plimsoll::protocol::node::Standing;
-use plimsoll::protocol::{Query, ReadMode};
+use plimsoll::query::{Query, ReadMode};
 use plimsoll::runtime::ReplicaStatus;
-use plimsoll::thunk::Restoring;
-use plimsoll_core::internal::restores::is_of_restore;
+use plimsoll_core::thunk::Restoring;
+use plimsoll_engine::internal::restores::is_of_restore;
+use plimsoll_protocol::node::Standing;
 use serde_json::{Value as Json, json};
 use tokio::time::timeout;
 

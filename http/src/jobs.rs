@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use plimsoll::protocol::Scan;
+use plimsoll::query::Scan;
 use plimsoll::runtime::{ReadError, Snapshot};
-use plimsoll::schedule::{FAILURES, Summary};
 use plimsoll::time::Hlc;
+use plimsoll_core::schedule::{FAILURES, Summary};
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use serde_json::{Value as Json, json};

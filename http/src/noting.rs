@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::cell::RefCell;
 use std::fmt;
 
-use plimsoll_core::internal::arguments::{Ignored, PathStep};
+use plimsoll_core::thunk::ignored::{Ignored, PathStep};
 use serde::Deserialize;
 use serde::de::value::{BorrowedStrDeserializer, StrDeserializer};
 use serde::de::{

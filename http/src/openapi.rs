@@ -1,9 +1,9 @@
 //! `GET /v1/openapi.json`: a description of the interface, from which programs make clients. The
 //! registered functions and tables are in it, with their types.
 
-use plimsoll::thunk::{Guarded, Level, Refuse, Registry, Reserve, Resolve, Thunk, Wrapped};
 use plimsoll::transaction::ThunkId;
-use plimsoll_core::internal::schema::{Interface, Signature, Type};
+use plimsoll_core::thunk::{Guarded, Level, Refuse, Registry, Reserve, Resolve, Thunk, Wrapped};
+use plimsoll_engine::internal::schema::{Interface, Signature, Type};
 use serde_json::{Value as Json, json};
 
 use crate::caller::Caller;
@@ -15,9 +15,9 @@ const FIXED: &str = include_str!("openapi.json");
 /// Thunks by which clients in Rust make staged transactions, and what has paths of its own.
 const INNER: [&str; 9] = [
     Level::THUNK,
-    <plimsoll_core::internal::Administer as plimsoll::thunk::Thunk>::NAME,
-    plimsoll_core::internal::DeleteLater::NAME,
-    plimsoll_core::internal::feeds::Advance::NAME,
+    <plimsoll_engine::internal::Administer as plimsoll::thunk::Thunk>::NAME,
+    plimsoll_engine::internal::DeleteLater::NAME,
+    plimsoll_engine::internal::feeds::Advance::NAME,
     Wrapped::NAME,
     Guarded::NAME,
     Refuse::NAME,

@@ -3,10 +3,10 @@
 use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use plimsoll::executor::SnapshotError;
-use plimsoll::protocol::Refusal;
+use plimsoll::Refusal;
 use plimsoll::runtime::{DryRunError, QueryError, ReadError, ResolveError, SubmitError, WatchError};
 use plimsoll::thunk::FormatError;
+use plimsoll_engine::executor::SnapshotError;
 use serde_json::{Value as Json, json};
 
 use crate::{aborts, shown};

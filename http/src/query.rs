@@ -7,10 +7,10 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use plimsoll::Plimsoll;
 use plimsoll::key::Value;
-use plimsoll::protocol::ReadMode;
+use plimsoll::query::ReadMode;
 use plimsoll::runtime::Answered;
 use plimsoll::thunk::FormatError;
-use plimsoll_core::internal::reads::query_id;
+use plimsoll_engine::internal::reads::query_id;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 

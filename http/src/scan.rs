@@ -6,11 +6,11 @@ use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use plimsoll::key::{Direction, Key, KeyRange, Value};
-use plimsoll::protocol::{ReadMode, Scan};
+use plimsoll::query::{ReadMode, Scan};
 use plimsoll::runtime::{Entries, Snapshot};
 use plimsoll::table::Cursor;
 use plimsoll::transaction::Versioned;
-use plimsoll_core::internal::reads::{Found, Walk, rest_of};
+use plimsoll_engine::internal::reads::{Found, Walk, rest_of};
 use serde::Deserialize;
 use serde_json::json;
 

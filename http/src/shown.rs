@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use plimsoll::driver::GroupStatus;
-use plimsoll::executor::{Known, Status};
 use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::net::Validity;
-use plimsoll::protocol::node::{Rest, Standing as State};
 use plimsoll::runtime::{Distant, Health, QueryError, ReplicaStatus, SubmitError, Trace};
 use plimsoll::thunk::{RESERVED_PREFIX, Resolution};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::{Abort, Outcome, ThunkId};
-use plimsoll_core::internal::reads::detail_of;
+use plimsoll_engine::driver::GroupStatus;
+use plimsoll_engine::executor::{Known, Status};
+use plimsoll_engine::internal::reads::detail_of;
+use plimsoll_protocol::node::{Rest, Standing as State};
 use serde_json::{Value, json};
 
 /// A clock that is further off than this is named, in milliseconds.

@@ -1,9 +1,9 @@
 //! The metric of the catalog.
 
 use plimsoll::Plimsoll;
-use plimsoll::protocol::{ReadMode, Scan};
+use plimsoll::query::{ReadMode, Scan};
 use plimsoll::table::catalog::TABLES;
-use plimsoll_core::internal::has_failed;
+use plimsoll_engine::internal::has_failed;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 use tokio::time::timeout;

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 
 use plimsoll::Plimsoll;
-use plimsoll::codec::{Datum, decode_value};
+use plimsoll::Refusal;
 use plimsoll::key::{Key, KeyRange, Value};
-use plimsoll::protocol::{Query, ReadMode, Refusal, Scan};
+use plimsoll::query::{Query, ReadMode, Scan};
 use plimsoll::runtime::ReadError;
 use plimsoll::table::catalog::TABLES;
-use plimsoll::table::{KeyType, name_in, range_of};
 use plimsoll::thunk::Registry;
-use plimsoll_core::internal::annex_at;
-use plimsoll_core::internal::feeds::{FeedName, key_type_of};
-use plimsoll_core::internal::reads::key_prefix;
+use plimsoll_core::codec::{Datum, decode_value};
+use plimsoll_core::table::{KeyType, name_in, range_of};
+use plimsoll_engine::internal::annex_at;
+use plimsoll_engine::internal::feeds::{FeedName, key_type_of};
+use plimsoll_engine::internal::reads::key_prefix;
 use serde_json::{Value as Json, json};
 
 use crate::exact;

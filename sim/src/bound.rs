@@ -5,7 +5,7 @@
 //! other coordinator's promise, which their leads mostly hide.
 
 use plimsoll::id::GroupId;
-use plimsoll::quorum::majority;
+use plimsoll_core::quorum::majority;
 
 use crate::topology::Topology;
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use plimsoll::protocol::message::{HostMessage, Message};
+use plimsoll_protocol::message::{HostMessage, Message};
 use plimsoll_workload::trial::{Probes, Thread};
 use serde::{Deserialize, Serialize};
 

@@ -4,7 +4,7 @@
 //! drift changes direction, as with a clock that is kept by a time service. The monotonic clock of
 //! every node is virtual time itself, shifted where its ticks have a phase of their own.
 
-use plimsoll::time::{Monotonic, Now, WallTime};
+use plimsoll_core::time::{Monotonic, Now, WallTime};
 use plimsoll_workload::random::Stream;
 
 use crate::scenario::ClockConfig;

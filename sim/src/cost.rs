@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use plimsoll::protocol::SyncMark;
+use plimsoll_protocol::SyncMark;
 
 use crate::scenario::DiskConfig;
 

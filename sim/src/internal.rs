@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use plimsoll::thunk::Level;
+use plimsoll_core::thunk::Level;
 use plimsoll_workload::random::Seed;
 
 use crate::client::Fleet;

@@ -5,14 +5,14 @@
 //! requests to a node and the answers back, each with the delay within the region, and with that
 //! between regions if the client has [a region](Clients::region_of). It never loses either.
 
-use plimsoll::executor::Status;
 use plimsoll::id::TransactionId;
 use plimsoll::key::Value;
-use plimsoll::protocol::{Query, ReadMode};
+use plimsoll::query::{Query, ReadMode};
 use plimsoll::time::Hlc;
-use plimsoll::transaction::{Footprint, Settlement, ThunkId};
+use plimsoll_core::transaction::{Footprint, Settlement, ThunkId};
+use plimsoll_engine::executor::Status;
 
-pub use plimsoll::executor::Answer;
+pub use plimsoll_engine::executor::Answer;
 
 /// One call of a client to a node.
 #[derive(Clone, Debug, PartialEq)]

@@ -15,8 +15,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use plimsoll::id::NodeId;
-use plimsoll::protocol::LogEntry;
 use plimsoll::time::Hlc;
+use plimsoll_protocol::LogEntry;
 use plimsoll_workload::check::{FinalCounters, WatermarkSample};
 use plimsoll_workload::history::{History, Phase};
 use plimsoll_workload::random::Seed;

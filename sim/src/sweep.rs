@@ -8,7 +8,7 @@ use std::fmt::Display;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use plimsoll::protocol::node::Counters;
+use plimsoll_protocol::node::Counters;
 use serde::Serialize;
 
 use crate::jobs::side_by_side;

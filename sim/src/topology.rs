@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use plimsoll::groups::Layout;
 use plimsoll::id::{GroupId, NodeId};
+use plimsoll_core::groups::Layout;
 
 use crate::scenario::Place;
 

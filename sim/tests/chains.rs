@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use plimsoll::prelude::*;
-use plimsoll_core::internal::groups::ChainBug;
+use plimsoll_engine::internal::groups::ChainBug;
 use plimsoll_sim::Kit;
 use plimsoll_sim::internal::run_once;
 use plimsoll_sim::kit::State;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use plimsoll::id::TransactionId;
-use plimsoll::protocol::node::Counters;
+use plimsoll_protocol::node::Counters;
 use plimsoll_sim::bundled;
 use plimsoll_sim::internal::Options;
 use plimsoll_sim::report::Judgement;

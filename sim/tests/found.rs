@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use plimsoll::client::staged::Staging;
+use plimsoll::Staging;
 use plimsoll::prelude::*;
 use plimsoll::table::IndexedTable;
 use plimsoll::time::Hlc;

@@ -5,8 +5,8 @@
 
 use std::path::Path;
 
-use plimsoll::groups::GroupBug;
 use plimsoll::id::GroupId;
+use plimsoll_core::groups::GroupBug;
 use plimsoll_sim::bundled;
 use plimsoll_sim::internal::Options;
 use plimsoll_sim::report::Judgement;

@@ -3,10 +3,10 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
-use plimsoll::client::staged::{Stage, Staging};
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::thunk::{Direction, Put, Refuse};
 use plimsoll::transaction::Abort;
+use plimsoll::{Stage, Staging};
 use plimsoll_sim::Kit;
 use plimsoll_sim::kit::{CallEnd, State, Told};
 use plimsoll_sim::scenario::{FaultsConfig, Planted};

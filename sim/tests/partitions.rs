@@ -5,11 +5,11 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use plimsoll::client::staged::Stage;
+use plimsoll::Stage;
 use plimsoll::prelude::*;
 use plimsoll::schedule::{JOBS, Job};
 use plimsoll::time::Hlc;
-use plimsoll_core::internal::groups::implied_rules;
+use plimsoll_engine::internal::groups::implied_rules;
 use plimsoll_sim::kit::{Passed, State};
 use plimsoll_sim::scenario::ClientKind;
 use plimsoll_sim::{Kit, bundled};
@@ -247,8 +247,8 @@ fn entries_lie_with_their_rows_unless_they_are_unique() {
     let mut registry = plimsoll::thunk::Registry::new();
     registry.table(Order::TABLE).unwrap();
     let map = plimsoll::groups::GroupMap::new(12, implied_rules(&registry, &[])).unwrap();
-    let layout = plimsoll::groups::Layout::zoned(map.clone(), &[plimsoll::id::NodeId::new(1)], 1).unwrap();
-    assert_eq!(plimsoll::groups::Layout::decode(&layout.encode()), Some(layout));
+    let layout = plimsoll_core::groups::Layout::zoned(map.clone(), &[plimsoll::id::NodeId::new(1)], 1).unwrap();
+    assert_eq!(plimsoll_core::groups::Layout::decode(&layout.encode()), Some(layout));
     for tenant in 0..50 {
         let entries = [
             Order::BY_PRICE.key((7, (tenant, 1))),

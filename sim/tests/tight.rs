@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use plimsoll_core::internal::level;
+use plimsoll_engine::internal::level;
 use plimsoll_sim::world::World;
 use plimsoll_sim::{bundled, internal};
 

@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use plimsoll::client::staged::Staging;
+use plimsoll::Staging;
 use plimsoll::groups::Rule;
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::thunk::{Evaluation, Thunk};

@@ -7,9 +7,9 @@
 use std::panic::catch_unwind;
 use std::sync::Arc;
 
-use plimsoll::client::admit_wrapped;
 use plimsoll::id::TransactionId;
 use plimsoll::thunk::Registry;
+use plimsoll_engine::client::admit_wrapped;
 
 use plimsoll_workload::check::{Checks, Observed, Verdict, Workload as Judged};
 use plimsoll_workload::history::{Entry, Phase};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::limits::{FRAME_BYTES_MAX, RECORD_BYTES_MAX};
+use plimsoll_core::limits::{FRAME_BYTES_MAX, RECORD_BYTES_MAX};
 
 /// How much an endpoint takes on, and how long it waits. The defaults are for nodes near each
 /// other.

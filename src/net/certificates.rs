@@ -17,7 +17,7 @@ use rustls_pki_types::{CertificateDer, ServerName};
 use super::credentials::tidy_pem;
 use super::name::{Caller, Name, Subject, address, hosts, is_host, limits};
 use super::tended::caller_of;
-use crate::id::{ClusterId, NodeId};
+use plimsoll_core::id::{ClusterId, NodeId};
 
 /// The certificate authority of one cluster. Anyone with its key can pose as any node: keep the key
 /// off the nodes.

@@ -12,8 +12,8 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use super::name::{Caller, Name, Subject, hosts};
 use super::serial::Serial;
 use super::validity::Validity;
-use crate::id::ClusterId;
 use crate::text;
+use plimsoll_core::id::ClusterId;
 
 /// The parts of [`Credentials`], as errors name them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -34,7 +34,7 @@ use super::service::{self, Service};
 use super::tended::{Tended, caller_of};
 use super::tls::{self, Verdict};
 use super::validity::Validity;
-use crate::id::{ClusterId, NodeId};
+use plimsoll_core::id::{ClusterId, NodeId};
 
 /// How long closing waits for connections to drain. QUIC waits for three probe timeouts, which take
 /// minutes once a pause of this process has been measured as a round trip.

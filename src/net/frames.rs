@@ -14,9 +14,9 @@ use super::endpoint::Shared;
 use super::presence::Presence;
 use super::refused::Cause;
 use super::service::Service;
-use crate::codec::{DecodeError, HEADER_BYTES, Header, Kind};
-use crate::id::NodeId;
-use crate::protocol::frame::Frame;
+use plimsoll_core::codec::{DecodeError, HEADER_BYTES, Header, Kind};
+use plimsoll_core::id::NodeId;
+use plimsoll_protocol::frame::Frame;
 
 /// How many bytes are read at once.
 const READ_BYTES: usize = 64 << 10;

@@ -13,9 +13,9 @@ use std::net::IpAddr;
 
 use rustls_pki_types::CertificateDer;
 
-use crate::id::{ClusterId, NodeId};
-use crate::key::Key;
-use crate::role::{Client, Role, Scope};
+use plimsoll_core::id::{ClusterId, NodeId};
+use plimsoll_core::key::Key;
+use plimsoll_core::role::{Client, Role, Scope};
 
 /// The last label of every name.
 const SUFFIX: &str = "plimsoll";

@@ -23,8 +23,8 @@ use super::bounds::Bounds;
 use super::close::Close;
 use super::name::Caller;
 use super::refused::Cause;
-use crate::id::NodeId;
-use crate::role::Role;
+use plimsoll_core::id::NodeId;
+use plimsoll_core::role::Role;
 
 /// The connections that others have made.
 pub(super) struct Places {

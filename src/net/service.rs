@@ -14,8 +14,8 @@ use super::name::Caller;
 use super::places::Work;
 use super::requests::{self, AnswerBytes, Duty};
 use super::tls::Speaks;
-use crate::id::NodeId;
-use crate::protocol::message::Message;
+use plimsoll_core::id::NodeId;
+use plimsoll_protocol::message::Message;
 
 /// Requests that have arrived together.
 pub(crate) type Batch = Vec<(Bytes, Duty)>;

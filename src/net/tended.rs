@@ -26,7 +26,7 @@ use super::name::{Caller, Name, Subject};
 use super::refused::Refusals;
 use super::serial::Serial;
 use super::validity::Validity;
-use crate::id::ClusterId;
+use plimsoll_core::id::ClusterId;
 
 /// The credentials of an endpoint, as they are now.
 #[derive(Debug)]

@@ -21,7 +21,7 @@ use super::distrust::Distrust;
 use super::name::Caller;
 use super::refused::Cause;
 use super::tended::Tended;
-use crate::id::NodeId;
+use plimsoll_core::id::NodeId;
 
 /// The protocol version, which both ends must have in common. It changes when one release cannot
 /// talk to the next.

@@ -5,16 +5,16 @@
 use super::remote::allowed::{check, check_transaction};
 use super::remote::directory::{self, Directory};
 use super::remote::wire::{Request, Response, admit, decode, encode};
-use crate::encoding::{Decode, Encode};
-use crate::id::{GenesisId, NodeId, TransactionId};
-use crate::key::{Key, KeyRange, Value};
 use crate::net::{Address, Caller};
-use crate::protocol::{Change, Query, ReadMode, Refusal, Reply};
-use crate::query::Scan;
-use crate::role::{Client, Scope};
-use crate::thunk::Registry;
-use crate::time::Hlc;
-use crate::transaction::{ThunkId, Transaction};
+use plimsoll_core::encoding::{Decode, Encode};
+use plimsoll_core::id::{GenesisId, NodeId, TransactionId};
+use plimsoll_core::key::{Key, KeyRange, Value};
+use plimsoll_core::query::Scan;
+use plimsoll_core::role::{Client, Scope};
+use plimsoll_core::thunk::Registry;
+use plimsoll_core::time::Hlc;
+use plimsoll_core::transaction::{ThunkId, Transaction};
+use plimsoll_protocol::{Change, Query, ReadMode, Refusal, Reply};
 
 /// Takes any bytes as a client's request, as a node does: decodes them, checks whether the sender
 /// may ask this, and admits the transaction.

@@ -59,7 +59,7 @@ pub use open::builder::Builder;
 pub use open::cluster::ClusterBuilder;
 pub use open::connect::RemoteBuilder;
 pub use open::node::NodeBuilder;
-pub use plimsoll_core::internal::healing::HealingStatus;
+pub use plimsoll_engine::internal::healing::HealingStatus;
 #[doc(hidden)]
 pub use process::ProcessStatus;
 pub use setup::failure::OpenError;
@@ -67,7 +67,9 @@ pub use setup::failure::OpenError;
 #[allow(deprecated, reason = "programs of the first release name them")]
 pub use renamed::{ChangeFailed, DryRunFailed, ReadFailed, ResolveFailed};
 
-pub use crate::driver::{CodeStatus, Distant, GroupStatus, Latencies, Queue, Queues, Refusals, ReplicaStatus, Stages};
+pub use plimsoll_engine::driver::{
+    CodeStatus, Distant, GroupStatus, Latencies, Queue, Queues, Refusals, ReplicaStatus, Stages,
+};
 #[doc(hidden)]
-pub use crate::driver::{GroupLoad, Health};
-pub use crate::protocol::Trace;
+pub use plimsoll_engine::driver::{GroupLoad, Health};
+pub use plimsoll_protocol::Trace;

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::encoding::{Decode, Encode};
-use crate::time::Hlc;
+use plimsoll_core::encoding::{Decode, Encode};
+use plimsoll_core::time::Hlc;
 
 /// The file in a node's data directory that keeps the time of the last backup.
 const BACKUP: &str = "last-backup";

@@ -1,8 +1,8 @@
 //! Names of the first release, which programs written for it still use.
 
 use super::{ChangeMembersError, DryRunError, Plimsoll, ReadError, RemoteBuilder, ResolveError};
-use crate::id::Epoch;
-use crate::protocol::Change;
+use plimsoll_core::id::Epoch;
+use plimsoll_protocol::Change;
 
 /// The earlier name of [`ReadError`].
 #[deprecated(since = "0.2.0", note = "use `ReadError`")]

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use crate::time::{Monotonic, Now, WallTime};
+use plimsoll_core::time::{Monotonic, Now, WallTime};
 
 /// Clocks, counted from the start of the process' replica.
 #[derive(Clone, Copy, Debug)]

@@ -2,11 +2,11 @@
 
 use std::fs;
 
+use plimsoll::Change;
 use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
-use plimsoll::protocol::Change;
-use plimsoll::replica::Repair;
 use plimsoll::runtime::{OpenError, Rebuilt};
+use plimsoll_engine::replica::Repair;
 
 use super::site::{Edition, Shape, Site};
 use crate::deploys::ledger::soon;

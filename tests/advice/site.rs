@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use plimsoll::Profile;
 use plimsoll::prelude::*;
-use plimsoll::protocol::config::Profile;
-use plimsoll::protocol::node::{Standing, Stop};
-use plimsoll::store::disk::FolderDisk;
 use plimsoll::thunk::Registry;
+use plimsoll_protocol::node::{Standing, Stop};
+use plimsoll_store::disk::FolderDisk;
 use tokio::time::timeout;
 
 use crate::deploys::ledger::{files, soon};

@@ -8,10 +8,10 @@ mod site;
 use std::hash::{BuildHasher, RandomState};
 use std::rc::Rc;
 
-use plimsoll::codec::encode_value;
+use plimsoll::encode_value;
 use plimsoll::prelude::*;
 use plimsoll::table::{Definition, IndexedTable, Indexing};
-use plimsoll_core::internal::is_protected;
+use plimsoll_engine::internal::is_protected;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};

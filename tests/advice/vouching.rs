@@ -3,8 +3,8 @@
 use std::fs;
 
 use plimsoll::prelude::*;
-use plimsoll::store::disk::FolderDisk;
 use plimsoll::table::Definition;
+use plimsoll_store::disk::FolderDisk;
 
 use crate::deploys::ledger::{files, soon};
 use crate::table::look_alikes::{Euros, WideEuros, table};

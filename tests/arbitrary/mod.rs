@@ -2,21 +2,21 @@
 
 use std::sync::Arc;
 
-use plimsoll::groups::{Contribution, Given, GroupId, Values};
-use plimsoll::id::{ClusterId, Epoch, NodeId, RequestId, StorageId, TransactionId};
 use plimsoll::key::{Key, KeyRange, Value};
-use plimsoll::lattice::{Digest, Row};
 use plimsoll::limits::BALLOT_ROUND_MAX;
-use plimsoll::protocol::decree::{Answer, Ballot, Decree};
-use plimsoll::protocol::frame::Frame;
-use plimsoll::protocol::hello::{Acquaintance, Chain, Hello, Reception, Run, Unwelcome};
-use plimsoll::protocol::message::{
+use plimsoll_core::groups::{Contribution, Given, GroupId, Values};
+use plimsoll_core::id::{ClusterId, Epoch, NodeId, RequestId, StorageId, TransactionId};
+use plimsoll_core::lattice::{Digest, Row};
+use plimsoll_core::time::{Hlc, Monotonic, Timestamp, WallTime};
+use plimsoll_core::transaction::{Footprint, Record, ThunkId, Transaction, Versioned};
+use plimsoll_protocol::decree::{Answer, Ballot, Decree};
+use plimsoll_protocol::frame::Frame;
+use plimsoll_protocol::hello::{Acquaintance, Chain, Hello, Reception, Run, Unwelcome};
+use plimsoll_protocol::message::{
     Accept, Accepted, Acquainted, Append, Ask, Decided, Declaration, Declared, Fetch, Forward, Gone, HostMessage,
     Message, Outbid, Prepare, Promise, Promised, ReadId, SnapshotChunk, SnapshotRequest,
 };
-use plimsoll::protocol::{Query, SyncMark};
-use plimsoll::time::{Hlc, Monotonic, Timestamp, WallTime};
-use plimsoll::transaction::{Footprint, Record, ThunkId, Transaction, Versioned};
+use plimsoll_protocol::{Query, SyncMark};
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::prelude::{Just, Strategy, any, prop_oneof};
 

@@ -1,10 +1,10 @@
 //! What a replica on the desk has in place of versions, and its way to another one in pieces.
 
-use plimsoll::codec;
 use plimsoll::id::NodeId;
-use plimsoll::protocol::message::SnapshotRequest;
-use plimsoll::protocol::{ChunkTaken, SyncMark};
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_core::codec;
+use plimsoll_protocol::message::SnapshotRequest;
+use plimsoll_protocol::{ChunkTaken, SyncMark};
 
 use super::Cluster;
 

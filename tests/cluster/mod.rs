@@ -12,21 +12,21 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use plimsoll::codec;
-use plimsoll::id::{ClusterId, Epoch, GenesisId, GroupId, NodeId, RequestId, StorageId, TransactionId};
 use plimsoll::key::Value;
-use plimsoll::lattice::Digest;
-use plimsoll::protocol::config::{Membership, NodeConfig, Profile, Start};
-use plimsoll::protocol::invariants::{Invariant, Thoroughness, Violation, Watcher};
-use plimsoll::protocol::message::Message;
-use plimsoll::protocol::node::Node;
-use plimsoll::protocol::{
+use plimsoll_core::codec;
+use plimsoll_core::id::{ClusterId, Epoch, GenesisId, GroupId, NodeId, RequestId, StorageId, TransactionId};
+use plimsoll_core::lattice::Digest;
+use plimsoll_core::time::{Hlc, Monotonic, Now, Timestamp, WallTime};
+use plimsoll_core::transaction::{Footprint, Outcome, Record, Settlement, ThunkId, Transaction};
+use plimsoll_engine::replica::ReplicaLog;
+use plimsoll_invariants::{Invariant, Thoroughness, Violation, Watcher};
+use plimsoll_protocol::config::{Membership, NodeConfig, Profile, Start};
+use plimsoll_protocol::message::Message;
+use plimsoll_protocol::node::Node;
+use plimsoll_protocol::{
     Batch, Change, Effect, Evaluated, Input, LogEntry, Query, Reach, ReadMode, Recovered, Reply, SyncMark, Trace,
 };
-use plimsoll::replica::ReplicaLog;
-use plimsoll::store::{Log, MemoryLog};
-use plimsoll::time::{Hlc, Monotonic, Now, Timestamp, WallTime};
-use plimsoll::transaction::{Footprint, Outcome, Record, Settlement, ThunkId, Transaction};
+use plimsoll_store::{Log, MemoryLog};
 
 use checkpoints::Checkpoint;
 

@@ -4,9 +4,9 @@ use std::fs;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use plimsoll::Change;
 use plimsoll::id::NodeId;
 use plimsoll::prelude::*;
-use plimsoll::protocol::Change;
 use plimsoll::runtime::{NodeBuilder, OpenError};
 use plimsoll::thunk::Put;
 use plimsoll::transaction::ThunkId;

@@ -3,12 +3,12 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
-use plimsoll::codec::encode_value;
+use plimsoll::encode_value;
 use plimsoll::prelude::*;
 use plimsoll::thunk::Registry;
 use plimsoll::transaction::ThunkId;
-use plimsoll_core::internal;
-use plimsoll_core::internal::builds::Called;
+use plimsoll_engine::internal;
+use plimsoll_engine::internal::builds::Called;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
@@ -99,7 +99,10 @@ async fn such_arguments_are_refused_until_every_member_reads_calls_by_name() {
         match nodes[0].submit_encoded(id, ThunkId::of::<HasSettings>(), named).await {
             Ok(settled) => {
                 assert!(!is_refused, "level {level}");
-                assert_eq!(plimsoll::client::output::<HasSettings>(&settled.outcome), Ok(Ok(true)));
+                assert_eq!(
+                    plimsoll_engine::client::output::<HasSettings>(&settled.outcome),
+                    Ok(Ok(true))
+                );
             }
             Err(error) => assert!(is_refused && error.to_string().contains("upgrade"), "{level}: {error}"),
         }
@@ -115,7 +118,7 @@ async fn such_arguments_pass_from_a_remote_handle_and_a_retry_is_the_same_call()
         let id = client.next_id();
         let submit = || client.submit_encoded(id, ThunkId::of::<HasSettings>(), arguments(&profile));
         let first = submit().await.unwrap();
-        let output = plimsoll::client::output::<HasSettings>(&first.outcome);
+        let output = plimsoll_engine::client::output::<HasSettings>(&first.outcome);
         assert_eq!(output, Ok(Ok(profile.get("settings").is_some())));
         assert_eq!(submit().await.unwrap().effective, first.effective);
     }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use plimsoll::prelude::*;
 use plimsoll::runtime::OpenError;
-use plimsoll::store::disk::FolderDisk;
+use plimsoll_store::disk::FolderDisk;
 
 use super::ledger::{BALANCES, Limited, Pay, Second, WithFee, balance, embedded, files, pay, pay_thousand, soon};
 

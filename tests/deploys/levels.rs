@@ -7,10 +7,10 @@ use std::fs;
 
 use plimsoll::id::NodeId;
 use plimsoll::prelude::*;
-use plimsoll::replica::Genesis;
-use plimsoll::store::disk::FolderDisk;
-use plimsoll::thunk::{DeleteRange, Level, Registry};
-use plimsoll_core::internal;
+use plimsoll_core::thunk::{DeleteRange, Level, Registry};
+use plimsoll_engine::internal;
+use plimsoll_engine::replica::Genesis;
+use plimsoll_store::disk::FolderDisk;
 
 use super::clusters::{node, three};
 use super::ledger::{Pay, balance, embedded, files, pay_thousand, soon};

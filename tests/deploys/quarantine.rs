@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::future::join_all;
 use plimsoll::prelude::*;
-use plimsoll::protocol::node::Standing;
+use plimsoll_protocol::node::Standing;
 use serde::{Deserialize, Serialize};
 
 use super::clusters::node;

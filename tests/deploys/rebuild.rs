@@ -4,9 +4,9 @@ use std::fs;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::future::join_all;
+use plimsoll::Change;
 use plimsoll::id::NodeId;
 use plimsoll::prelude::*;
-use plimsoll::protocol::Change;
 use plimsoll::runtime::NodeBuilder;
 use plimsoll::thunk::Put;
 

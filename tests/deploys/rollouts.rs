@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use plimsoll::prelude::*;
-use plimsoll::protocol::node::Standing;
 use plimsoll::role::{Client, Scope};
 use plimsoll::runtime::BuildStatus;
-use plimsoll::thunk::{Level, Registry};
 use plimsoll::transaction::ThunkId;
-use plimsoll_core::internal::builds::{self, Active, Called};
+use plimsoll_core::thunk::{Level, Registry};
+use plimsoll_engine::internal::builds::{self, Active, Called};
+use plimsoll_protocol::node::Standing;
 use serde::{Deserialize, Serialize};
 
 use super::clusters::node;
@@ -410,7 +410,7 @@ async fn a_retry_gets_its_first_outcome_although_its_thunk_declares_other_keys()
 /// Its ids have their homes by key, as for a minute after every rise to level 5.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_with_other_keys_gets_its_first_outcome_soon_after_an_upgrade() {
-    retry_with_other_keys(&begun_at("other-keys", plimsoll_core::internal::level(4), 3)).await;
+    retry_with_other_keys(&begun_at("other-keys", plimsoll_engine::internal::level(4), 3)).await;
 }
 
 async fn retry_with_other_keys(cluster: &Cluster) {

@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use plimsoll::codec::{decode_value, encode_value};
 use plimsoll::prelude::*;
+use plimsoll::{decode_value, encode_value};
 use proptest::prelude::{any, prop_assert_eq, proptest};
 use serde::{Deserialize, Serialize};
 
@@ -103,16 +103,24 @@ fn the_methods_of_the_random_generator_have_fixed_results() {
         TransactionId::from_u128(7),
         plimsoll::transaction::ThunkId::of::<Draw>(),
     );
-    let transaction =
-        plimsoll::client::admit(&registry, id, thunk, plimsoll::client::arguments(&draw()).unwrap()).unwrap();
-    let executor = plimsoll::executor::SerialExecutor::new(registry.into(), plimsoll::store::MemoryVersions::default());
+    let transaction = plimsoll_engine::client::admit(
+        &registry,
+        id,
+        thunk,
+        plimsoll_engine::client::arguments(&draw()).unwrap(),
+    )
+    .unwrap();
+    let executor =
+        plimsoll_engine::executor::SerialExecutor::new(registry.into(), plimsoll_store::MemoryVersions::default());
     let at = Timestamp::last_at(plimsoll::time::Hlc::ZERO);
     let effects = executor
         .registry()
         .evaluate(&transaction, at, &executor.view(at))
         .unwrap();
     assert_eq!(
-        plimsoll::client::output::<Draw>(&effects.outcome).unwrap().unwrap(),
+        plimsoll_engine::client::output::<Draw>(&effects.outcome)
+            .unwrap()
+            .unwrap(),
         "[4, 5, 2, 3, 7, 6, 1, 8] 4 7989823303777148251 0.23000831781653341 (5, 3466305178, 7) false"
     );
 }

@@ -8,11 +8,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use plimsoll::Known;
+use plimsoll::Profile;
 use plimsoll::Refusal;
-use plimsoll::executor::Known;
 use plimsoll::prelude::*;
-use plimsoll::protocol::Query;
-use plimsoll::protocol::config::Profile;
+use plimsoll::query::Query;
 use plimsoll::runtime::{NodeBuilder, SubmitError};
 use plimsoll::thunk::Put;
 use plimsoll::transaction::Footprint;
@@ -237,7 +237,7 @@ fn balance(db: &mut Evaluation<'_>, account: u64) -> Result<Option<i64>, Abort> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn chosen_ids_and_live_queries_need_no_group_between_their_keys() {
-    use plimsoll_core::internal::handle::Handle;
+    use plimsoll_engine::internal::handle::Handle;
 
     let cluster = cluster("groups-between", 3, 1);
     let mut nodes =
@@ -265,7 +265,7 @@ async fn chosen_ids_and_live_queries_need_no_group_between_their_keys() {
     );
     let (thunk, arguments) = (
         plimsoll::transaction::ThunkId::of::<Pay>(),
-        plimsoll::client::arguments(&call).unwrap(),
+        plimsoll_engine::client::arguments(&call).unwrap(),
     );
     for held in 1..=6 {
         assert_eq!(db.submit_as(db.id_for(&call), &call).await.unwrap().output, held);

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use plimsoll::client::staged::{Stage, Staging};
-use plimsoll::executor::Known;
+use plimsoll::Known;
 use plimsoll::groups::Rule;
 use plimsoll::limits::VALUE_BYTES_MAX;
 use plimsoll::prelude::*;
-use plimsoll::protocol::{Change, Placement, Refusal};
-use plimsoll::replica::Repair;
 use plimsoll::runtime::{Builder, ChangeMembersError, OpenError, ReadError};
 use plimsoll::thunk::Resolution;
+use plimsoll::{Stage, Staging};
+use plimsoll_engine::replica::Repair;
+use plimsoll_protocol::{Change, Placement, Refusal};
 use tokio::task::JoinSet;
 
 use super::{ACCOUNTS, Audit, Pay, audit, by_tens, pay};

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use plimsoll::client;
-use plimsoll::executor::{Participant, SerialExecutor};
-use plimsoll::groups::{GroupBug, GroupId, GroupMap, Layout, Route};
-use plimsoll::handoff::Batch;
 use plimsoll::id::NodeId;
 use plimsoll::prelude::*;
-use plimsoll::store::MemoryVersions;
-use plimsoll::thunk::{Guarded, Guards, Registry, Reservations};
 use plimsoll::time::Hlc;
-use plimsoll::transaction::{Outcome, Record, Settlement, ThunkId, Transaction};
+use plimsoll_core::groups::{GroupBug, GroupId, GroupMap, Layout, Route};
+use plimsoll_core::handoff::Batch;
+use plimsoll_core::thunk::{Guarded, Guards, Registry, Reservations};
+use plimsoll_core::transaction::{Outcome, Record, Settlement, ThunkId, Transaction};
+use plimsoll_engine::client;
+use plimsoll_engine::executor::{Participant, SerialExecutor};
+use plimsoll_store::MemoryVersions;
 use rand::{RngExt, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 

@@ -2,11 +2,11 @@
 //! faults.
 
 use futures_util::future::join_all;
-use plimsoll::groups::{GroupSet, Rule};
 use plimsoll::prelude::*;
 use plimsoll::runtime::NodeBuilder;
-use plimsoll::table::range_of;
 use plimsoll::thunk::Registry;
+use plimsoll_core::groups::{GroupSet, Rule};
+use plimsoll_core::table::range_of;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{client, close, node, open};

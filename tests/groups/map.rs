@@ -1,8 +1,8 @@
 //! Which group owns a key.
 
-use plimsoll::groups::{GroupId, GroupMap, GroupsError, Layout, Rule};
 use plimsoll::id::NodeId;
 use plimsoll::prelude::*;
+use plimsoll_core::groups::{GroupId, GroupMap, GroupsError, Layout, Rule};
 use proptest::prelude::*;
 
 use super::ACCOUNTS;
@@ -81,7 +81,8 @@ fn a_tenant_lies_in_one_group_in_all_tables_and_a_scan_touches_the_owners_of_its
         let (first, last) = (ORDERS.key((&other, 0)), ORDERS.key((&one, number)));
         prop_assert!(first > last || map.owners(&KeyRange::new(first, last.next())).contains(owner));
     });
-    let owners: plimsoll::groups::GroupSet = (0..40).map(|tenant| map.owner(&ORDERS.key((&[tenant], 0)))).collect();
+    let owners: plimsoll_core::groups::GroupSet =
+        (0..40).map(|tenant| map.owner(&ORDERS.key((&[tenant], 0)))).collect();
     assert_eq!((owners, map.owners(&ORDERS.all())), (map.all(), map.all()));
 }
 

@@ -1,12 +1,12 @@
 //! Groups that move between nodes, over QUIC. `cli/tests/groups.rs` has the same under load with
 //! real processes, and `sim/tests/moves.rs` under faults.
 
+use plimsoll::Change;
 use plimsoll::Refusal;
-use plimsoll::groups::GroupId;
 use plimsoll::id::NodeId;
 use plimsoll::prelude::*;
-use plimsoll::protocol::Change;
 use plimsoll::runtime::{ChangeMembersError, OpenError};
+use plimsoll_core::groups::GroupId;
 
 use super::cluster::{Mark, client, close, node, open, until};
 use super::{ACCOUNTS, by_tens, pay};

@@ -10,7 +10,7 @@ use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use plimsoll::executor::Known;
+use plimsoll::Known;
 use plimsoll::prelude::*;
 use plimsoll::table::IndexedTable;
 use plimsoll::time::Hlc;
@@ -177,7 +177,7 @@ async fn a_registered_table_is_built_while_jobs_write_it_and_its_rows_expire() {
     watch.begin().await.unwrap();
     client.submit(&draw(9, Some(end))).await.unwrap();
     let is_collected =
-        |change: &plimsoll::executor::KeyChange| change.key == PLAIN.key((9, 0)) && change.value.is_none();
+        |change: &plimsoll_engine::executor::KeyChange| change.key == PLAIN.key((9, 0)) && change.value.is_none();
     until("a row is collected", async || {
         watch.next().await.unwrap().changes.iter().any(is_collected)
     })

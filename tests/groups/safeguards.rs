@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use plimsoll::prelude::*;
-use plimsoll::protocol::Scan;
-use plimsoll::protocol::node::Standing;
-use plimsoll::replica::Repair;
+use plimsoll::query::Scan;
 use plimsoll::runtime::{OpenError, Rebuilt};
 use plimsoll::schedule::{FAILURES, JOBS};
-use plimsoll::store::disk::FolderDisk;
 use plimsoll::thunk::Registry;
+use plimsoll_engine::replica::Repair;
+use plimsoll_protocol::node::Standing;
+use plimsoll_store::disk::FolderDisk;
 
 use super::cluster::{close, cluster, open, until};
 use super::{ACCOUNTS, Pay, audit, by_tens, pay};

@@ -1,12 +1,12 @@
 //! I-12 to I-14: what never goes back, is complete, and is kept.
 
+use plimsoll::Profile;
 use plimsoll::id::Epoch;
-use plimsoll::lattice::Row;
-use plimsoll::protocol::config::Profile;
-use plimsoll::protocol::invariants::Invariant;
-use plimsoll::protocol::message::Message;
-use plimsoll::protocol::{Evaluated, Input};
 use plimsoll::time::Hlc;
+use plimsoll_core::lattice::Row;
+use plimsoll_invariants::Invariant;
+use plimsoll_protocol::message::Message;
+use plimsoll_protocol::{Evaluated, Input};
 
 use crate::cluster::Cluster;
 use crate::invariants::plant::{

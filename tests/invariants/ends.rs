@@ -1,11 +1,11 @@
 //! I-4 to I-6: the ends of epochs.
 
 use plimsoll::id::Epoch;
-use plimsoll::protocol::decree::{Answer, Ballot, Decree};
-use plimsoll::protocol::invariants::{Invariant, Watcher};
-use plimsoll::protocol::message::{Decided, Message, Promise};
-use plimsoll::protocol::{Effect, Input, LogEntry};
 use plimsoll::time::Hlc;
+use plimsoll_invariants::{Invariant, Watcher};
+use plimsoll_protocol::decree::{Answer, Ballot, Decree};
+use plimsoll_protocol::message::{Decided, Message, Promise};
+use plimsoll_protocol::{Effect, Input, LogEntry};
 
 use crate::invariants::plant::{
     N1, N2, N3, SECOND, decide, decree, first, found, persist, record, row, send, underway, vote, warm, written,

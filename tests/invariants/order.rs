@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use plimsoll::id::{Epoch, NodeId, RequestId};
-use plimsoll::lattice::{Digest, Row};
-use plimsoll::protocol::invariants::{Invariant, Watcher};
-use plimsoll::protocol::message::Message;
-use plimsoll::protocol::node::Node;
-use plimsoll::protocol::{Batch, Effect, Evaluated, Input, LogEntry, Query, ReadMode};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::Record;
+use plimsoll_core::id::{Epoch, NodeId, RequestId};
+use plimsoll_core::lattice::{Digest, Row};
+use plimsoll_core::transaction::Record;
+use plimsoll_invariants::{Invariant, Watcher};
+use plimsoll_protocol::message::Message;
+use plimsoll_protocol::node::Node;
+use plimsoll_protocol::{Batch, Effect, Evaluated, Input, LogEntry, Query, ReadMode};
 
 use crate::cluster::START_MS;
 use crate::invariants::plant::{

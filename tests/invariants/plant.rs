@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use plimsoll::id::{Epoch, NodeId, RequestId};
+use plimsoll::Profile;
 use plimsoll::key::Value;
-use plimsoll::lattice::Row;
-use plimsoll::protocol::config::Profile;
-use plimsoll::protocol::decree::{Ballot, Decree};
-use plimsoll::protocol::invariants::{Invariant, Thoroughness, Watcher};
-use plimsoll::protocol::message::{Append, Message};
-use plimsoll::protocol::{Acceptor, Effect, Evaluated, Input, LogEntry, Reply, SyncMark};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Outcome, Record, Settlement};
+use plimsoll_core::id::{Epoch, NodeId, RequestId};
+use plimsoll_core::lattice::Row;
+use plimsoll_core::transaction::{Outcome, Record, Settlement};
+use plimsoll_invariants::{Invariant, Thoroughness, Watcher};
+use plimsoll_protocol::decree::{Ballot, Decree};
+use plimsoll_protocol::message::{Append, Message};
+use plimsoll_protocol::{Acceptor, Effect, Evaluated, Input, LogEntry, Reply, SyncMark};
 
 use crate::cluster::{Cluster, node, transaction};
 

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use plimsoll::id::{Epoch, NodeId};
 use plimsoll::key::Value;
-use plimsoll::protocol::invariants::{Invariant, Thoroughness, Watcher};
-use plimsoll::protocol::message::Message;
-use plimsoll::protocol::{Input, LogEntry, ReadMode};
 use plimsoll::time::Hlc;
-use plimsoll::transaction::Record;
+use plimsoll_core::transaction::Record;
+use plimsoll_invariants::{Invariant, Thoroughness, Watcher};
+use plimsoll_protocol::message::Message;
+use plimsoll_protocol::{Input, LogEntry, ReadMode};
 
 use crate::invariants::plant::{
     N1, N2, N3, SECOND, append, first, found, last_record, persist, record, row, send, underway, underway_watched,
@@ -21,7 +21,7 @@ fn i_1_a_node_that_holds_other_records_than_were_issued_is_found() {
     let node = |id| cluster.node(id);
     let other = record(issued.hlc, 7);
     let another_content = Arc::new(Record {
-        transaction: plimsoll::transaction::Transaction {
+        transaction: plimsoll_core::transaction::Transaction {
             arguments: Value::new("other"),
             ..issued.transaction.clone()
         },

@@ -1,8 +1,9 @@
 //! Random scripts of faults.
 
+use plimsoll::Change;
+use plimsoll::Profile;
 use plimsoll::id::NodeId;
-use plimsoll::protocol::config::Profile;
-use plimsoll::protocol::{Change, ReadMode};
+use plimsoll::query::ReadMode;
 use rand::{RngExt, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 

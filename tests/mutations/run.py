@@ -72,16 +72,16 @@ def copy_with(changes):
     listed = subprocess.run(
         ["git", "ls-files", "-co", "--exclude-standard"], cwd=ROOT, check=True, capture_output=True, text=True
     )
-    texts = {"core/src/mutant.rs": QUESTION}
+    texts = {"crates/core/src/mutant.rs": QUESTION}
     for number, change in changes:
         for edit in change.get("edits", [change]):
             name, find = edit["file"], edit["find"]
             text = texts.get(name) or (ROOT / name).read_text()
             if text.count(find) != 1:
                 sys.exit(f"{name}: this stands there {text.count(find)} times, and should once: {find}")
-            library = "crate" if name.startswith(("src/", "core/src/")) else "plimsoll"
+            library = "crate" if name.startswith(("src/", "crates/core/src/")) else "plimsoll"
             texts[name] = text.replace(find, edit["put"].replace("{M}", f"{library}::mutant::is({number})"))
-    for name, line in ("core/src/lib.rs", "pub mod mutant;"), ("src/lib.rs", "pub use plimsoll_core::mutant;"):
+    for name, line in ("crates/core/src/lib.rs", "pub mod mutant;"), ("src/lib.rs", "pub use plimsoll_core::mutant;"):
         texts[name] = f"{texts.get(name) or (ROOT / name).read_text()}\n{line}\n"
     files = {SOURCE / name: (ROOT / name).read_bytes() for name in listed.stdout.splitlines() if (ROOT / name).is_file()}
     files |= {SOURCE / name: text.encode() for name, text in texts.items()}
@@ -125,7 +125,7 @@ def checks(simulator, tests, jobs):
         return f"sweep {scenario} {seeds}", [simulator, "sweep", scenario, "--seeds", seeds, "--jobs", str(jobs)]
 
     yield sweep(*FIRST_SWEEP)
-    for library in "core/src/lib.rs", "src/lib.rs":
+    for library in "crates/core/src/lib.rs", "src/lib.rs":
         yield f"unit tests of {library}", [tests[library], "--test-threads", str(jobs)]
     for name in TESTS:
         yield f"test {name}", [tests[ALL], f"{name}::", "--test-threads", str(jobs)]

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use plimsoll::id::{Epoch, TransactionId};
 use plimsoll::net::Bounds;
-use plimsoll::protocol::message::{Append, Message};
 use plimsoll::time::Hlc;
-use plimsoll::transaction::{Footprint, Record, ThunkId, Transaction};
+use plimsoll_core::transaction::{Footprint, Record, ThunkId, Transaction};
+use plimsoll_protocol::message::{Append, Message};
 
 use crate::net::site::{Site, authority, bounds, credentials_of_node, loopback, message, node, pair, until, within};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use plimsoll::id::Epoch;
 use plimsoll::net::{Address, Authority, Bounds, Credentials};
-use plimsoll::protocol::message::{Message, SnapshotChunk};
+use plimsoll_protocol::message::{Message, SnapshotChunk};
 
 use crate::net::site::{Site, authority, bounds, loopback, message, node, pair, until, within, word};
 

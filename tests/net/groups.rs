@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use plimsoll::id::{Epoch, GroupId};
-use plimsoll::lattice::Row;
 use plimsoll::limits::FRAME_BYTES_MAX;
-use plimsoll::protocol::message::{HostMessage, Message, SnapshotChunk};
 use plimsoll::time::Hlc;
+use plimsoll_core::lattice::Row;
+use plimsoll_protocol::message::{HostMessage, Message, SnapshotChunk};
 
 use crate::net::datagrams::append;
 use crate::net::site::{Site, authority, message, node, pair, within};

@@ -3,13 +3,13 @@
 use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use plimsoll::codec::{HEADER_BYTES, Kind};
 use plimsoll::id::{ClusterId, NodeId};
 use plimsoll::limits::FRAME_BYTES_MAX;
 use plimsoll::net::{Authority, Bounds, ClientConnection, Endpoint, Refused};
-use plimsoll::protocol::frame::Frame;
-use plimsoll::protocol::message::{Append, Message};
 use plimsoll::time::Hlc;
+use plimsoll_core::codec::{HEADER_BYTES, Kind};
+use plimsoll_protocol::frame::Frame;
+use plimsoll_protocol::message::{Append, Message};
 use quinn::{ConnectionError, VarInt};
 use rand::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;

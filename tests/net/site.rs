@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use plimsoll::id::{ClusterId, Epoch, NodeId};
 use plimsoll::net::{Authority, Bounds, Caller, Credentials, Endpoint, EndpointError, Peers, Refused, Service};
-use plimsoll::protocol::message::{Fetch, Message};
 use plimsoll::time::Hlc;
+use plimsoll_protocol::message::{Fetch, Message};
 use tokio::sync::mpsc::{Receiver, UnboundedReceiver, channel, unbounded_channel};
 
 /// The cluster of all tests.

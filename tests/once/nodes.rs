@@ -2,12 +2,12 @@
 //! the death of one.
 
 use plimsoll::Plimsoll;
-use plimsoll::client::staged::{Stage, Staging};
 use plimsoll::key::Value;
-use plimsoll::protocol::ReadMode;
+use plimsoll::query::ReadMode;
 use plimsoll::runtime::{Committed, StagedCommitted, StagedError, SubmitError};
 use plimsoll::thunk::{Put, Resolution};
 use plimsoll::transaction::Abort;
+use plimsoll::{Stage, Staging};
 
 use crate::loopback::Cluster;
 use crate::once::support::{add_one, check_status, sum};
@@ -123,7 +123,7 @@ async fn staged_one(node: Plimsoll, id: plimsoll::id::TransactionId, staging: St
         let stages = move |stage: Stage| async move {
             let found: i64 = stage.get_as("staged").await?.unwrap_or(0);
             let value: Value =
-                plimsoll::codec::encode_value(&(found + 1)).map_err(|error| Abort::Refused(error.to_string()))?;
+                plimsoll::encode_value(&(found + 1)).map_err(|error| Abort::Refused(error.to_string()))?;
             Ok(Put {
                 entries: vec![("staged".into(), value)],
             })
@@ -160,7 +160,7 @@ async fn staged_transactions_are_started_twice_at_once_at_two_nodes_and_each_tak
     }
     for node in &nodes {
         let found = node.get("staged").await.unwrap().unwrap();
-        assert_eq!(plimsoll::codec::decode_value::<i64>(&found).unwrap(), COUNT as i64);
+        assert_eq!(plimsoll::decode_value::<i64>(&found).unwrap(), COUNT as i64);
     }
     shut_down(nodes).await;
 }

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use plimsoll::Plimsoll;
-use plimsoll::executor::{Known, Status};
 use plimsoll::id::TransactionId;
 use plimsoll::runtime::{Committed, SubmitError};
 use plimsoll::thunk::Increment;
 use plimsoll::transaction::{Abort, Outcome};
+use plimsoll_engine::executor::{Known, Status};
 
 pub(crate) const SUM: &str = "sum";
 
@@ -68,7 +68,7 @@ pub(crate) async fn check_status(database: &Plimsoll, told: &Committed<i64>, rep
                 ..
             } => {
                 assert_eq!(effective, told.timestamp);
-                assert_eq!(plimsoll::codec::decode_value::<i64>(&output).unwrap(), told.output);
+                assert_eq!(plimsoll::decode_value::<i64>(&output).unwrap(), told.output);
                 settled += 1;
             }
             Known::NotYet => {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use plimsoll::Known;
 use plimsoll::Plimsoll;
-use plimsoll::executor::Known;
 use plimsoll::id::TransactionId;
 use plimsoll::limits::{ID_AHEAD_MAX, OUTCOME_WINDOW};
 use plimsoll::runtime::SubmitError;

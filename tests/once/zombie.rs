@@ -7,16 +7,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use plimsoll::client;
-use plimsoll::executor::SerialExecutor;
-use plimsoll::id::{Epoch, RequestId, TransactionId};
+use plimsoll::Profile;
 use plimsoll::key::Key;
-use plimsoll::protocol::config::Profile;
-use plimsoll::protocol::{Batch, Reply};
-use plimsoll::store::MemoryVersions;
 use plimsoll::thunk::{Increment, Operator, Registry};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{ThunkId, Transaction};
+use plimsoll_core::id::{Epoch, RequestId, TransactionId};
+use plimsoll_core::transaction::{ThunkId, Transaction};
+use plimsoll_engine::client;
+use plimsoll_engine::executor::SerialExecutor;
+use plimsoll_protocol::{Batch, Reply};
+use plimsoll_store::MemoryVersions;
 
 use crate::cluster::{Answer, Cluster, START_MS, node};
 use crate::once::support::{SUM, increment};

@@ -1,7 +1,7 @@
 //! Contention costs an open transaction no attempt, whatever its keys are made of.
 
 use futures_util::future::join_all;
-use plimsoll::executor::Known;
+use plimsoll::Known;
 use plimsoll::prelude::*;
 use plimsoll::runtime::StagedError;
 

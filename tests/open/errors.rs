@@ -1,14 +1,14 @@
 //! What goes wrong in a transaction is told in the terms of its caller, and scans cost what they
 //! read.
 
-use plimsoll::client;
-use plimsoll::codec::{decode_value, encode_value};
 use plimsoll::limits::KEY_BYTES_MAX;
 use plimsoll::prelude::*;
 use plimsoll::role::Client;
 use plimsoll::runtime::StagedError;
 use plimsoll::thunk::Put;
 use plimsoll::transaction::{Outcome, ThunkId};
+use plimsoll::{decode_value, encode_value};
+use plimsoll_engine::client;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::support::{Method, ROWS, abort_of, bump, insert, write_at};
@@ -55,10 +55,7 @@ async fn an_open_transaction_of_a_limited_client_writes_only_within_its_scope() 
     let beyond = write_at(Key::from("people/ann"));
     let refused = shop.submit(&beyond).await.unwrap_err();
     assert!(
-        matches!(
-            refused,
-            SubmitError::Refused(plimsoll::protocol::Refusal::OutOfScope { .. })
-        ),
+        matches!(refused, SubmitError::Refused(plimsoll::Refusal::OutOfScope { .. })),
         "{refused}"
     );
     let staged = shop.staged(async |_| Ok(beyond.clone())).await.unwrap_err();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use plimsoll::prelude::*;
-use plimsoll::thunk::{Registry, Wrapped};
+use plimsoll_core::thunk::{Registry, Wrapped};
 use tokio::time::{sleep, timeout};
 
 use super::support::{insert, lease, registry, score};

@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use plimsoll::client;
-use plimsoll::client::staged::{self, Ask, Mailbox, Stage, Staging, Told};
-use plimsoll::executor::{Answer, Known};
 use plimsoll::prelude::*;
-use plimsoll::thunk::{Increment, Reservations, Reserve, Wrapped};
-use plimsoll::transaction::{Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_core::thunk::{Increment, Reservations, Reserve, Wrapped};
+use plimsoll_core::transaction::{Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_engine::client;
+use plimsoll_engine::client::staged::{self, Ask, Mailbox, Stage, Staging, Told};
+use plimsoll_engine::executor::{Answer, Known};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 

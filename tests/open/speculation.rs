@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
-use plimsoll::client;
-use plimsoll::driver::{Policy, Worker};
-use plimsoll::executor::Journal;
 use plimsoll::id::NodeId;
 use plimsoll::prelude::*;
-use plimsoll::protocol::{Batch, Evaluated};
-use plimsoll::replica::{MemoryState, Notes};
-use plimsoll::store::disk::{Disk, SimulatedDisk};
 use plimsoll::thunk::{Delete, Put, Registry, ThunkList};
 use plimsoll::time::Hlc;
+use plimsoll_engine::client;
+use plimsoll_engine::driver::{Policy, Worker};
+use plimsoll_engine::executor::Journal;
+use plimsoll_engine::replica::{MemoryState, Notes};
+use plimsoll_protocol::{Batch, Evaluated};
+use plimsoll_store::disk::{Disk, SimulatedDisk};
 use proptest::prelude::*;
 
 use crate::pipeline::{COSTLY, Replica, evaluate, worker};

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use plimsoll::client;
-use plimsoll::executor::SerialExecutor;
 use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::key::{Direction, Key, KeyRange, Value};
-use plimsoll::protocol::{Batch, Evaluated};
-use plimsoll::store::MemoryVersions;
-use plimsoll::thunk::{Append, CompareAndSet, Delete, Evaluation, Increment, Registry, Resolve, Thunk};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Abort, Footprint, Record, Settlement, ThunkId, Transaction};
+use plimsoll_core::thunk::{Append, CompareAndSet, Delete, Evaluation, Increment, Registry, Resolve, Thunk};
+use plimsoll_core::transaction::{Abort, Footprint, Record, Settlement, ThunkId, Transaction};
+use plimsoll_engine::client;
+use plimsoll_engine::executor::SerialExecutor;
+use plimsoll_protocol::{Batch, Evaluated};
+use plimsoll_store::MemoryVersions;
 use proptest::prelude::*;
 use serde::{Deserialize, Serialize};
 

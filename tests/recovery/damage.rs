@@ -5,9 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use plimsoll::prelude::*;
-use plimsoll::replica::Repair;
 use plimsoll::runtime::OpenError;
-use plimsoll::store::disk::FolderDisk;
+use plimsoll_engine::replica::Repair;
+use plimsoll_store::disk::FolderDisk;
 
 use super::{count, fill};
 use crate::loopback::PATIENCE;

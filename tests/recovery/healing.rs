@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use plimsoll::key::Value;
 use plimsoll::prelude::*;
-use plimsoll::replica::Repair;
 use plimsoll::thunk::{DeleteRange, Put};
+use plimsoll_engine::replica::Repair;
 
 use super::{count, fill, key};
 use crate::loopback::{Cluster, PATIENCE};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use plimsoll::id::NodeId;
 use plimsoll::prelude::*;
-use plimsoll::protocol::node::Standing;
+use plimsoll_protocol::node::Standing;
 use tokio::time::{sleep, timeout};
 
 use super::{fill, key, node, three};

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use plimsoll::driver::{Done, Policy, Report, Work, Worker};
 use plimsoll::id::{ClusterId, Epoch, GroupId, NodeId, StorageId, TransactionId};
-use plimsoll::protocol::{Batch, LogEntry, Recovered, SyncMark};
-use plimsoll::replica::{Identity, ReplicaLog, StateOptions};
-use plimsoll::store::StoreError;
-use plimsoll::store::disk::{Crash, Disk, SimulatedDisk};
-use plimsoll::store::segments::{SegmentLog, SegmentOptions};
 use plimsoll::thunk::{Put, Registry};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Record, ThunkId};
-use plimsoll_core::internal::healing::{self, Opening};
-use plimsoll_core::internal::{Inspection, salvage};
+use plimsoll_core::transaction::{Record, ThunkId};
+use plimsoll_engine::driver::{Done, Policy, Report, Work, Worker};
+use plimsoll_engine::internal::healing::{self, Opening};
+use plimsoll_engine::internal::{Inspection, salvage};
+use plimsoll_engine::replica::{Identity, ReplicaLog, StateOptions};
+use plimsoll_protocol::{Batch, LogEntry, Recovered, SyncMark};
+use plimsoll_store::StoreError;
+use plimsoll_store::disk::{Crash, Disk, SimulatedDisk};
+use plimsoll_store::segments::{SegmentLog, SegmentOptions};
 
 const OWN: Identity = Identity {
     cluster: ClusterId::new(1),
@@ -38,9 +38,9 @@ fn text(number: u64) -> String {
 
 fn record(number: u64, registry: &Registry) -> Arc<Record> {
     let entries = vec![("key".into(), text(number).as_str().into())];
-    let arguments = plimsoll::client::arguments(&Put { entries }).unwrap();
+    let arguments = plimsoll_engine::client::arguments(&Put { entries }).unwrap();
     let id = TransactionId::from_parts(hlc(number).unix_millis(), [0; 10]);
-    let transaction = plimsoll::client::admit(registry, id, ThunkId::of::<Put>(), arguments).unwrap();
+    let transaction = plimsoll_engine::client::admit(registry, id, ThunkId::of::<Put>(), arguments).unwrap();
     Arc::new(Record {
         hlc: hlc(number),
         transaction,

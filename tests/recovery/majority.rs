@@ -4,19 +4,19 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
-use plimsoll::client;
 use plimsoll::id::{NodeId, StorageId, TransactionId};
 use plimsoll::prelude::*;
-use plimsoll::protocol::LogEntry;
-use plimsoll::protocol::decree::Decree;
-use plimsoll::replica::{Genesis, Identity};
 use plimsoll::runtime::OpenError;
-use plimsoll::store::Log;
-use plimsoll::store::disk::FolderDisk;
-use plimsoll::store::segments::{SegmentLog, SegmentOptions};
 use plimsoll::thunk::{Put, Registry};
 use plimsoll::time::Hlc;
-use plimsoll::transaction::{Record, ThunkId};
+use plimsoll_core::transaction::{Record, ThunkId};
+use plimsoll_engine::client;
+use plimsoll_engine::replica::{Genesis, Identity};
+use plimsoll_protocol::LogEntry;
+use plimsoll_protocol::decree::Decree;
+use plimsoll_store::Log;
+use plimsoll_store::disk::FolderDisk;
+use plimsoll_store::segments::{SegmentLog, SegmentOptions};
 use tokio::time::{sleep, timeout};
 
 use super::{count, fill, key, node, three};

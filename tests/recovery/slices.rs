@@ -4,19 +4,19 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use plimsoll::client;
-use plimsoll::driver::{Budget, Done, Policy, Report, Work, Worker};
-use plimsoll::groups::{GroupId, GroupMap, Layout, Rule};
 use plimsoll::id::NodeId;
 use plimsoll::limits::MEMORY_BYTES_MIN;
 use plimsoll::prelude::*;
-use plimsoll::protocol::host::Task;
-use plimsoll::protocol::{Batch, SyncMark};
-use plimsoll::replica::{DiskState, Notes, ReplicaState, StateOptions};
-use plimsoll::store::disk::SimulatedDisk;
 use plimsoll::thunk::{Put, Registry};
 use plimsoll::time::Hlc;
-use plimsoll::transaction::{Record, Settlement, ThunkId};
+use plimsoll_core::groups::{GroupId, GroupMap, Layout, Rule};
+use plimsoll_core::transaction::{Record, Settlement, ThunkId};
+use plimsoll_engine::client;
+use plimsoll_engine::driver::{Budget, Done, Policy, Report, Work, Worker};
+use plimsoll_engine::replica::{DiskState, Notes, ReplicaState, StateOptions};
+use plimsoll_protocol::host::Task;
+use plimsoll_protocol::{Batch, SyncMark};
+use plimsoll_store::disk::SimulatedDisk;
 
 use crate::loopback::PATIENCE;
 

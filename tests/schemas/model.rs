@@ -6,10 +6,10 @@ use std::time::Duration;
 use plimsoll::prelude::*;
 use plimsoll::schedule::{FAILURES, JOBS};
 use plimsoll::table::catalog::TABLES;
-use plimsoll::table::range_of;
 use plimsoll::thunk::{DeleteRange, Put, Registry};
 use plimsoll_backup::Archive;
-use plimsoll_core::internal::{Administer, OwnTable, is_protected, level, registry_at};
+use plimsoll_core::table::range_of;
+use plimsoll_engine::internal::{Administer, OwnTable, is_protected, level, registry_at};
 
 use crate::changes::{Expect, Facts};
 use crate::programs::{

@@ -1,9 +1,9 @@
 //! Many staged transactions on few keys: all of them end, and each as if it had been alone.
 
 use plimsoll::Plimsoll;
-use plimsoll::client::staged::{Stage, Staging};
 use plimsoll::key::Key;
-use plimsoll::protocol::ReadMode;
+use plimsoll::query::ReadMode;
+use plimsoll::{Stage, Staging};
 
 use crate::staged::support::PutNumbers;
 
@@ -74,11 +74,7 @@ async fn turn_the_ring(mut staging: Staging) -> u32 {
     };
     database.staged(read).await.unwrap();
     let length = database.get("length").await.unwrap().unwrap();
-    assert_eq!(
-        plimsoll::codec::decode_value::<u64>(&length).unwrap(),
-        KEYS,
-        "it is one ring"
-    );
+    assert_eq!(plimsoll::decode_value::<u64>(&length).unwrap(), KEYS, "it is one ring");
     worst
 }
 

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use plimsoll::client::staged::{self, Ask, Stage, Staging, Told};
-use plimsoll::client::{admit, arguments};
-use plimsoll::executor::Answer;
 use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::key::{Direction, Key, KeyRange};
-use plimsoll::thunk::{Portion, Put, Registry, Reservations, Reserve, View};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction, Versioned};
+use plimsoll_core::thunk::{Portion, Put, Registry, Reservations, Reserve, View};
+use plimsoll_core::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction, Versioned};
+use plimsoll_engine::client::staged::{self, Ask, Stage, Staging, Told};
+use plimsoll_engine::client::{admit, arguments};
+use plimsoll_engine::executor::Answer;
 
 fn id(number: u8) -> TransactionId {
     TransactionId::from_parts(1_800_000_000_000, [number; 10])

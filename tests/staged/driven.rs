@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use plimsoll::client::staged::{self, Ask, AskId, End, Ended, Mailbox, Stage, Staging, Told};
-use plimsoll::executor::Answer;
 use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::key::{Direction, Key, KeyRange, Value};
-use plimsoll::protocol::ReadMode;
-use plimsoll::thunk::{Portion, Put, Registry, Reservations, Reserve, View};
+use plimsoll::query::ReadMode;
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction, Versioned};
+use plimsoll_core::thunk::{Portion, Put, Registry, Reservations, Reserve, View};
+use plimsoll_core::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction, Versioned};
+use plimsoll_engine::client::staged::{self, Ask, AskId, End, Ended, Mailbox, Stage, Staging, Told};
+use plimsoll_engine::executor::Answer;
 
 fn id() -> TransactionId {
     TransactionId::from_parts(1_800_000_000_000, *b"driven by ")
@@ -157,7 +157,7 @@ fn ends_have_ids_of_the_transaction_and_reservations_of_the_start_however_they_a
     let (mailbox, stages) = staged::start(registry, id(), holder(), staging, no_reads);
     let mut stages = pin!(stages);
     let crowded = Outcome::Aborted(Abort::Refused("too many".into()));
-    let since = Outcome::Committed(plimsoll::codec::encode_value(&at(30)).unwrap());
+    let since = Outcome::Committed(plimsoll::encode_value(&at(30)).unwrap());
     let mut ends = Vec::new();
     let mut reservations = Vec::new();
     // It is refused, or has expired before it is looked at: the stages go on without.
@@ -210,7 +210,7 @@ fn a_reservation_doubles_after_each_run_that_has_outlasted_its_turn() {
         let (look, _) = asked(&mut stages, &mailbox);
         let ranges = Vec::new();
         mailbox.answer(look, Told::Rows(now.hlc, Answer { keys, ranges }));
-        let reserve: Reserve = plimsoll::codec::decode_value(&reserve.arguments).unwrap();
+        let reserve: Reserve = plimsoll::decode_value(&reserve.arguments).unwrap();
         reserve.lasts_ms
     });
     assert_eq!(lengths, [2_000, 2_000, 4_000, 4_000, 5_000, 5_000]);

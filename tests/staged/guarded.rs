@@ -4,12 +4,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use plimsoll::Plimsoll;
-use plimsoll::client::staged::{Stage, Staging};
 use plimsoll::key::{Key, KeyRange, Value};
-use plimsoll::protocol::ReadMode;
+use plimsoll::query::ReadMode;
 use plimsoll::runtime::{StagedError, SubmitError};
-use plimsoll::thunk::{Delete, Direction, Put, Reservations, Reserve};
 use plimsoll::transaction::Abort;
+use plimsoll::{Stage, Staging};
+use plimsoll_core::thunk::{Delete, Direction, Put, Reservations, Reserve};
 
 use crate::staged::support::{PutNumbers, database, put, text};
 
@@ -211,7 +211,7 @@ async fn started_again_under_its_id_it_takes_effect_once() {
     let first = database.staged_as(id, once(), stages).await.unwrap();
     let again = database.staged_as(id, once(), stages).await.unwrap();
     assert_eq!(first.committed.timestamp, again.committed.timestamp);
-    let n = plimsoll::codec::decode_value::<u64>(&database.get("n").await.unwrap().unwrap()).unwrap();
+    let n = plimsoll::decode_value::<u64>(&database.get("n").await.unwrap().unwrap()).unwrap();
     assert_eq!(n, 2);
 }
 

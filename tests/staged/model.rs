@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use plimsoll::client;
-use plimsoll::executor::SerialExecutor;
 use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::key::{Key, KeyRange, Value};
-use plimsoll::protocol::{Batch, Query, Scan};
-use plimsoll::store::MemoryVersions;
-use plimsoll::thunk::{Delete, Direction, Guarded, Put, Refuse, Registry, Reservations, Reserve, Seen, Thunk};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Abort, Outcome, Record, ThunkId, Versioned};
+use plimsoll_core::thunk::{Delete, Direction, Guarded, Put, Refuse, Registry, Reservations, Reserve, Seen, Thunk};
+use plimsoll_core::transaction::{Abort, Outcome, Record, ThunkId, Versioned};
+use plimsoll_engine::client;
+use plimsoll_engine::executor::SerialExecutor;
+use plimsoll_protocol::{Batch, Query, Scan};
+use plimsoll_store::MemoryVersions;
 use proptest::prelude::*;
 use proptest::sample::Index;
 
@@ -349,7 +349,7 @@ impl Run {
     }
 
     /// Reads as stages do, at an earlier snapshot.
-    fn see(&self, at: Hlc, keys: &BTreeSet<u8>, ranges: &[Ask]) -> Result<plimsoll::thunk::Guards, TestCaseError> {
+    fn see(&self, at: Hlc, keys: &BTreeSet<u8>, ranges: &[Ask]) -> Result<plimsoll_core::thunk::Guards, TestCaseError> {
         let scans = ranges.iter().map(|(start, end, limit, is_forward)| Scan {
             range: range((*start, *end)),
             limit: *limit,

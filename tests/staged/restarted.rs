@@ -5,17 +5,17 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use plimsoll::Plimsoll;
-use plimsoll::client::staged::{Stage, Staging};
-use plimsoll::protocol::ReadMode;
+use plimsoll::query::ReadMode;
 use plimsoll::runtime::{StagedError, SubmitError};
-use plimsoll::thunk::Reservations;
 use plimsoll::transaction::Abort;
+use plimsoll::{Stage, Staging};
+use plimsoll_core::thunk::Reservations;
 
 use crate::staged::support::{PutNumbers, database};
 
 async fn number(database: &Plimsoll, key: &str) -> u64 {
     let found = database.get(key).await.unwrap().unwrap();
-    plimsoll::codec::decode_value(&found).unwrap()
+    plimsoll::decode_value(&found).unwrap()
 }
 
 async fn set(database: &Plimsoll, key: &str, number: u64) {

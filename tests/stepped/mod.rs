@@ -7,16 +7,16 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use plimsoll::client::admit;
-use plimsoll::codec::encode_value;
+use plimsoll::encode_value;
 use plimsoll::prelude::*;
 use plimsoll::schedule::JOBS;
 use plimsoll::table::Definition;
 use plimsoll::table::catalog::{TABLES, TableState};
-use plimsoll::thunk::{Portion, Put, Registry, View, Wrapped};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::{Outcome, ThunkId, Versioned};
-use plimsoll_core::internal::{Administer, OwnTable, is_protected, level, stamp};
+use plimsoll_core::thunk::{Portion, Put, Registry, View, Wrapped};
+use plimsoll_engine::client::admit;
+use plimsoll_engine::internal::{Administer, OwnTable, is_protected, level, stamp};
 
 #[derive(Clone)]
 pub(crate) struct Stepped {

@@ -8,10 +8,10 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use plimsoll::executor::Heading;
-use plimsoll::store::Log;
-use plimsoll::store::disk::{Crash, SimulatedDisk};
 use plimsoll::time::Hlc;
+use plimsoll_engine::executor::Heading;
+use plimsoll_store::Log;
+use plimsoll_store::disk::{Crash, SimulatedDisk};
 
 use super::life::{Life, Unwatched, Watch, heading, last_record};
 use super::model::Model;

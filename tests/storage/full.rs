@@ -1,10 +1,10 @@
 //! A disk that has no room: nothing that was acknowledged is lost, reads go on, and so does
 //! everything else once there is room.
 
-use plimsoll::executor::Known;
-use plimsoll::replica::ReplicaState;
-use plimsoll::store::StoreError;
-use plimsoll::store::disk::{Crash, Fault, SimulatedDisk};
+use plimsoll::Known;
+use plimsoll_engine::replica::ReplicaState;
+use plimsoll_store::StoreError;
+use plimsoll_store::disk::{Crash, Fault, SimulatedDisk};
 
 use super::crashes::short;
 use super::life::{Life, Unwatched};

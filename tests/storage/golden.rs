@@ -19,15 +19,15 @@ use std::sync::Arc;
 
 use plimsoll::id::{Epoch, NodeId, TransactionId};
 use plimsoll::key::{Key, Value};
-use plimsoll::protocol::decree::{Ballot, Decree};
-use plimsoll::protocol::{Acceptor, LogEntry};
-use plimsoll::replica::Identity;
-use plimsoll::store::disk::{Crash, Disk, SimulatedDisk, VerifiedBackend};
-use plimsoll::store::segments::{SegmentLog, SegmentOptions};
-use plimsoll::store::versions::{DiskVersions, Settled, Standing};
-use plimsoll::store::{History, Log, StoreError, Versions};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Content, Ended, Footprint, Outcome, Record, ThunkId, Transaction};
+use plimsoll_core::transaction::{Content, Ended, Footprint, Outcome, Record, ThunkId, Transaction};
+use plimsoll_engine::replica::Identity;
+use plimsoll_protocol::decree::{Ballot, Decree};
+use plimsoll_protocol::{Acceptor, LogEntry};
+use plimsoll_store::disk::{Crash, Disk, SimulatedDisk, VerifiedBackend};
+use plimsoll_store::segments::{SegmentLog, SegmentOptions};
+use plimsoll_store::versions::{DiskVersions, Settled, Standing};
+use plimsoll_store::{History, Log, StoreError, Versions};
 use redb::{Builder, StorageBackend, TableDefinition};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -307,7 +307,7 @@ fn the_files_whose_format_is_our_own_are_written_as_they_were() {
 fn an_identity_is_read_and_a_later_one_refused() {
     let disk = disk_of(&["identity"]);
     assert_eq!(Identity::load(&disk).expect("it is sound"), Some(OWN));
-    let known = plimsoll::thunk::Level::CURRENT.number() - 1;
+    let known = plimsoll_core::thunk::Level::CURRENT.number() - 1;
     made_later(&disk, "identity", 8, &|bytes| {
         bytes[8] = known as u8 + 1;
         let sum = bytes.len() - 8;

@@ -3,14 +3,14 @@
 
 use std::sync::Arc;
 
-use plimsoll::executor::Heading;
 use plimsoll::id::Epoch;
-use plimsoll::protocol::ChunkTaken;
-use plimsoll::protocol::message::SnapshotRequest;
-use plimsoll::replica::{DiskState, ReplicaState, StateOptions};
-use plimsoll::store::disk::{Crash, Disk, SimulatedDisk};
-use plimsoll::store::{History, StoreError};
 use plimsoll::time::Hlc;
+use plimsoll_engine::executor::Heading;
+use plimsoll_engine::replica::{DiskState, ReplicaState, StateOptions};
+use plimsoll_protocol::ChunkTaken;
+use plimsoll_protocol::message::SnapshotRequest;
+use plimsoll_store::disk::{Crash, Disk, SimulatedDisk};
+use plimsoll_store::{History, StoreError};
 
 use super::crashes::short;
 use super::life::{Life, Unwatched, heading};

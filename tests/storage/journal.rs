@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use plimsoll::client;
-use plimsoll::driver::{Done, Policy, Report, Work, Worker};
 use plimsoll::prelude::*;
-use plimsoll::protocol::{Batch, SyncMark};
-use plimsoll::replica::{Deployed, DiskState, Identity, Notes, StateOptions};
-use plimsoll::store::disk::{Crash, Disk, SimulatedDisk};
 use plimsoll::thunk::Registry;
 use plimsoll::time::Hlc;
-use plimsoll::transaction::{Outcome, Record, ThunkId};
+use plimsoll_core::transaction::{Outcome, Record, ThunkId};
+use plimsoll_engine::client;
+use plimsoll_engine::driver::{Done, Policy, Report, Work, Worker};
+use plimsoll_engine::replica::{Deployed, DiskState, Identity, Notes, StateOptions};
+use plimsoll_protocol::{Batch, SyncMark};
+use plimsoll_store::disk::{Crash, Disk, SimulatedDisk};
 
 use super::replica::{N1, OWN};
 use super::workload::START_MS;

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use plimsoll::id::{NodeId, RequestId};
-use plimsoll::protocol::{Input, LogEntry, Reply};
-use plimsoll::replica::ReplicaState;
-use plimsoll::store::disk::{Crash, SimulatedDisk};
-use plimsoll::store::versions::Standing;
-use plimsoll::store::{Log, StoreError};
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_core::id::{NodeId, RequestId};
+use plimsoll_engine::replica::ReplicaState;
+use plimsoll_protocol::{Input, LogEntry, Reply};
+use plimsoll_store::disk::{Crash, SimulatedDisk};
+use plimsoll_store::versions::Standing;
+use plimsoll_store::{Log, StoreError};
 
 use super::replica::{Layout, Replica};
 use super::workload::{Workload, contents};
@@ -224,6 +224,8 @@ pub(crate) fn last_record(entries: &[LogEntry]) -> Hlc {
 }
 
 /// What a replica holds, told apart from what any other holds.
-pub(crate) fn heading(state: &plimsoll::replica::DiskState) -> Result<plimsoll::executor::Heading, StoreError> {
+pub(crate) fn heading(
+    state: &plimsoll_engine::replica::DiskState,
+) -> Result<plimsoll_engine::executor::Heading, StoreError> {
     state.executor().flushed_checkpoint()?.heading()
 }

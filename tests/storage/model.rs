@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use plimsoll::executor::{Heading, SerialExecutor};
-use plimsoll::protocol::Batch;
-use plimsoll::store::{History, MemoryVersions};
 use plimsoll::thunk::Registry;
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::Record;
+use plimsoll_core::transaction::Record;
+use plimsoll_engine::executor::{Heading, SerialExecutor};
+use plimsoll_protocol::Batch;
+use plimsoll_store::{History, MemoryVersions};
 
 use super::workload::{all, contents};
 

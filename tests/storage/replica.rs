@@ -3,19 +3,19 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use plimsoll::executor::Answer;
-use plimsoll::id::{ClusterId, Epoch, GenesisId, NodeId, RequestId, StorageId};
-use plimsoll::protocol::config::{Membership, NodeConfig, Profile, Start};
-use plimsoll::protocol::node::Node;
-use plimsoll::protocol::{Effect, Input, LogEntry, Reply, SyncMark};
-use plimsoll::replica::{DiskState, Identity, ReplicaLog, ReplicaState, StateOptions};
-use plimsoll::store::disk::{Disk, SimulatedDisk};
-use plimsoll::store::segments::{SegmentLog, SegmentOptions};
-use plimsoll::store::versions::Flush;
-use plimsoll::store::{History, StoreError};
 use plimsoll::thunk::Registry;
-use plimsoll::time::{Hlc, Monotonic, Now, Timestamp, WallTime};
-use plimsoll::transaction::Record;
+use plimsoll_core::id::{ClusterId, Epoch, GenesisId, NodeId, RequestId, StorageId};
+use plimsoll_core::time::{Hlc, Monotonic, Now, Timestamp, WallTime};
+use plimsoll_core::transaction::Record;
+use plimsoll_engine::executor::Answer;
+use plimsoll_engine::replica::{DiskState, Identity, ReplicaLog, ReplicaState, StateOptions};
+use plimsoll_protocol::config::{Membership, NodeConfig, Profile, Start};
+use plimsoll_protocol::node::Node;
+use plimsoll_protocol::{Effect, Input, LogEntry, Reply, SyncMark};
+use plimsoll_store::disk::{Disk, SimulatedDisk};
+use plimsoll_store::segments::{SegmentLog, SegmentOptions};
+use plimsoll_store::versions::Flush;
+use plimsoll_store::{History, StoreError};
 
 use super::workload::{START_MS, all};
 

@@ -3,15 +3,15 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use plimsoll::client;
-use plimsoll::executor::{Answer, SerialExecutor};
 use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::key::{Key, KeyRange, Value};
-use plimsoll::protocol::{Batch, Query, Scan};
-use plimsoll::store::MemoryVersions;
 use plimsoll::thunk::{Append, CompareAndSet, Delete, Increment, Put, Registry, Thunk};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Outcome, Record, ThunkId, Transaction};
+use plimsoll_core::transaction::{Outcome, Record, ThunkId, Transaction};
+use plimsoll_engine::client;
+use plimsoll_engine::executor::{Answer, SerialExecutor};
+use plimsoll_protocol::{Batch, Query, Scan};
+use plimsoll_store::MemoryVersions;
 
 /// Milliseconds since the Unix epoch at which every run begins.
 pub(crate) const START_MS: u64 = 1_800_000_000_000;

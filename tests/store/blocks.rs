@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use plimsoll::store::StoreError;
-use plimsoll::store::disk::{Crash, Disk, SimulatedDisk, VerifiedBackend};
+use plimsoll_store::StoreError;
+use plimsoll_store::disk::{Crash, Disk, SimulatedDisk, VerifiedBackend};
 use redb::StorageBackend;
 
 const NAME: &str = "versions.redb";
@@ -116,7 +116,7 @@ fn what_is_no_whole_block_or_behind_the_end_is_refused() {
 
 #[test]
 fn sums_that_are_missing_or_foreign_or_later_are_errors_that_say_so() {
-    let open = |change: &dyn Fn(&SimulatedDisk, &dyn plimsoll::store::disk::File)| {
+    let open = |change: &dyn Fn(&SimulatedDisk, &dyn plimsoll_store::disk::File)| {
         let (disk, backend) = with_blocks();
         drop(backend);
         let sums: Arc<_> = disk.open(SUMS).expect("the medium is sound");

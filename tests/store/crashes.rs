@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::key::{Key, Value};
-use plimsoll::store::disk::{Crash, Disk, Fault, SimulatedDisk};
-use plimsoll::store::versions::{DiskVersions, Settled, Standing};
-use plimsoll::store::{History, MemoryVersions, StoreError, Versions};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Content, Ended, Outcome};
+use plimsoll_core::transaction::{Content, Ended, Outcome};
+use plimsoll_store::disk::{Crash, Disk, Fault, SimulatedDisk};
+use plimsoll_store::versions::{DiskVersions, Settled, Standing};
+use plimsoll_store::{History, MemoryVersions, StoreError, Versions};
 use proptest::prelude::*;
 use rand::{RngExt, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;

@@ -7,11 +7,11 @@ use std::time::Duration;
 use plimsoll::id::NodeId;
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::limits::VERSION_RETENTION;
-use plimsoll::store::Versions;
-use plimsoll::store::disk::Disk;
-use plimsoll::store::versions::{DiskVersions, Standing};
 use plimsoll::thunk::Direction;
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_store::Versions;
+use plimsoll_store::disk::Disk;
+use plimsoll_store::versions::{DiskVersions, Standing};
 
 use crate::store::folder::ScratchDisk;
 

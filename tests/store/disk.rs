@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::sync::Arc;
 
-use plimsoll::store::disk::{Disk, File};
+use plimsoll_store::disk::{Disk, File};
 
 /// The suite over one implementation, as tests in a module.
 ///

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use plimsoll::id::NodeId;
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::limits::{FRAME_CLAIM_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use plimsoll::store::disk::SimulatedDisk;
-use plimsoll::store::versions::{DiskVersions, FlushReport, Standing};
-use plimsoll::store::{History, MemoryVersions, Portion, StoreError, VersionVisitor, Versions};
 use plimsoll::thunk::Direction;
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Versioned;
-use plimsoll_core::internal::{Depth, open_verified};
+use plimsoll_engine::internal::{Depth, open_verified};
+use plimsoll_store::disk::SimulatedDisk;
+use plimsoll_store::versions::{DiskVersions, FlushReport, Standing};
+use plimsoll_store::{History, MemoryVersions, Portion, StoreError, VersionVisitor, Versions};
 use proptest::prelude::*;
 
 use crate::store::medium::Memory;
@@ -34,7 +34,7 @@ pub(crate) fn flush(versions: &mut DiskVersions) -> Result<FlushReport, StoreErr
 /// for a while.
 pub(crate) struct Restless {
     versions: DiskVersions,
-    open: Option<plimsoll::store::versions::Flush>,
+    open: Option<plimsoll_store::versions::Flush>,
     /// Writes since the last step of a flush.
     writes: u32,
     every: u32,

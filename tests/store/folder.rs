@@ -5,8 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use plimsoll::store::StoreError;
-use plimsoll::store::disk::{Disk, FolderDisk};
+use plimsoll_store::StoreError;
+use plimsoll_store::disk::{Disk, FolderDisk};
 
 /// A folder that goes with its owner.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ impl ScratchDisk {
 }
 
 impl Disk for ScratchDisk {
-    fn open(&self, name: &str) -> std::io::Result<std::sync::Arc<dyn plimsoll::store::disk::File>> {
+    fn open(&self, name: &str) -> std::io::Result<std::sync::Arc<dyn plimsoll_store::disk::File>> {
         self.disk.open(name)
     }
 

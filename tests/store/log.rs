@@ -1,6 +1,6 @@
 //! What a log must do, over any implementation of it.
 
-use plimsoll::store::Log;
+use plimsoll_store::Log;
 use proptest::prelude::*;
 
 /// The suite over one implementation, as tests in a module.
@@ -31,8 +31,8 @@ macro_rules! suite {
             #[should_panic(expected = "durable")]
             fn entries_that_are_not_durable_are_not_dropped() {
                 let mut log = $empty;
-                plimsoll::store::Log::append(&mut log, 1_u64).expect("the medium is sound");
-                let _ = plimsoll::store::Log::drop_below(&mut log, 1);
+                plimsoll_store::Log::append(&mut log, 1_u64).expect("the medium is sound");
+                let _ = plimsoll_store::Log::drop_below(&mut log, 1);
             }
 
             #[test]

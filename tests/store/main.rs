@@ -18,8 +18,8 @@ mod thin;
 mod verified;
 mod versions;
 
-use plimsoll::store::disk::{Crash, SimulatedDisk};
-use plimsoll::store::{MemoryLog, MemoryVersions};
+use plimsoll_store::disk::{Crash, SimulatedDisk};
+use plimsoll_store::{MemoryLog, MemoryVersions};
 
 versions::suite!(versions_in_memory, MemoryVersions::default());
 versions::suite!(versions_on_disk, flushed::Restless::new(3));

@@ -9,9 +9,9 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use plimsoll::store::StoreError;
-use plimsoll::store::disk::{Disk, File};
-use plimsoll::store::versions::DiskVersions;
+use plimsoll_store::StoreError;
+use plimsoll_store::disk::{Disk, File};
+use plimsoll_store::versions::DiskVersions;
 
 /// One disk. Clones are the same one.
 #[derive(Clone, Default)]

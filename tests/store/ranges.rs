@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use plimsoll::id::NodeId;
 use plimsoll::key::{Key, KeyRange, Value};
-use plimsoll::store::disk::SimulatedDisk;
-use plimsoll::store::versions::{DiskVersions, Standing};
-use plimsoll::store::{MemoryVersions, Versions};
 use plimsoll::thunk::Direction;
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_store::disk::SimulatedDisk;
+use plimsoll_store::versions::{DiskVersions, Standing};
+use plimsoll_store::{MemoryVersions, Versions};
 
 const KEYS: u64 = 300;
 
@@ -86,7 +86,7 @@ fn compare(seed: u64) -> u32 {
                 real = open(&disk, retained);
             }
         }
-        let since = plimsoll::store::History::oldest(&real).max(now.minus(Duration::from_secs(below(13))));
+        let since = plimsoll_store::History::oldest(&real).max(now.minus(Duration::from_secs(below(13))));
         let (at, what) = (Timestamp::last_at(since), format!("seed {seed}, step {step}"));
         let direction = [Direction::Forward, Direction::Backward][below(2) as usize];
         for (range, limit) in [(KeyRange::from(Key::default()), usize::MAX), (range, 3)] {

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use plimsoll::id::{ClusterId, Epoch, NodeId, StorageId, TransactionId};
 use plimsoll::key::{Key, Value};
-use plimsoll::protocol::{Batch, LogEntry};
-use plimsoll::replica::{DiskState, Identity, Repair, ReplicaLog, ReplicaState, StateOptions, repair};
-use plimsoll::store::disk::{Crash, Disk, SimulatedDisk};
-use plimsoll::store::segments::{SegmentLog, SegmentOptions};
-use plimsoll::store::{History, StoreError};
 use plimsoll::thunk::{Put, Registry};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Record, ThunkId};
+use plimsoll_core::transaction::{Record, ThunkId};
+use plimsoll_engine::replica::{DiskState, Identity, Repair, ReplicaLog, ReplicaState, StateOptions, repair};
+use plimsoll_protocol::{Batch, LogEntry};
+use plimsoll_store::disk::{Crash, Disk, SimulatedDisk};
+use plimsoll_store::segments::{SegmentLog, SegmentOptions};
+use plimsoll_store::{History, StoreError};
 
 const SEGMENTS: SegmentOptions = SegmentOptions {
     segment_bytes: 64 << 10,
@@ -30,13 +30,13 @@ fn record(number: u64) -> Arc<Record> {
     let put = Put {
         entries: vec![(Key::from(format!("key {number}").as_str()), Value::new(vec![7; 100]))],
     };
-    let arguments = plimsoll::client::arguments(&put).expect("bytes can be encoded");
+    let arguments = plimsoll_engine::client::arguments(&put).expect("bytes can be encoded");
     let id = TransactionId::from_parts(
         Hlc::from_unix_millis(1_800_000_000_000).unix_millis(),
         [number as u8; 10],
     );
-    let transaction =
-        plimsoll::client::admit(&Registry::with_builtins(), id, ThunkId::of::<Put>(), arguments).expect("it is known");
+    let transaction = plimsoll_engine::client::admit(&Registry::with_builtins(), id, ThunkId::of::<Put>(), arguments)
+        .expect("it is known");
     Arc::new(Record {
         hlc: hlc(number),
         transaction,

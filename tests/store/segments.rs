@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use plimsoll::id::StorageId;
-use plimsoll::store::disk::{Crash, Disk, Fault, SimulatedDisk};
-use plimsoll::store::segments::{SegmentLog, SegmentOptions};
-use plimsoll::store::{Log, StoreError};
+use plimsoll_store::disk::{Crash, Disk, Fault, SimulatedDisk};
+use plimsoll_store::segments::{SegmentLog, SegmentOptions};
+use plimsoll_store::{Log, StoreError};
 
 pub(crate) const OWNER: StorageId = StorageId::new(7);
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::sync::Arc;
 
-use plimsoll::store::disk::{Crash, Disk, Fault, FaultRates, File, SECTOR_BYTES, SimulatedDisk};
+use plimsoll_store::disk::{Crash, Disk, Fault, FaultRates, File, SECTOR_BYTES, SimulatedDisk};
 
 use crate::store::disk::all_of;
 

@@ -9,11 +9,11 @@ use std::time::Duration;
 use plimsoll::id::NodeId;
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::limits::VERSION_RETENTION;
-use plimsoll::store::Versions;
-use plimsoll::store::disk::SimulatedDisk;
-use plimsoll::store::versions::{DiskVersions, Standing};
 use plimsoll::thunk::Direction;
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_store::Versions;
+use plimsoll_store::disk::SimulatedDisk;
+use plimsoll_store::versions::{DiskVersions, Standing};
 
 struct Store {
     disk: SimulatedDisk,

@@ -3,9 +3,9 @@
 use std::io;
 use std::sync::Arc;
 
-use plimsoll::store::disk::{Disk, Fault, File, SimulatedDisk};
-use plimsoll::store::segments::SegmentLog;
-use plimsoll::store::{Log, StoreError};
+use plimsoll_store::disk::{Disk, Fault, File, SimulatedDisk};
+use plimsoll_store::segments::SegmentLog;
+use plimsoll_store::{Log, StoreError};
 
 use super::segments::{OWNER, SMALL};
 

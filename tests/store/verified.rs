@@ -1,8 +1,8 @@
 //! redb over verified blocks over a simulated disk: it survives every crash, and never gives out
 //! what was not written.
 
-use plimsoll::store::StoreError;
-use plimsoll::store::disk::{Crash, Disk, Fault, SECTOR_BYTES, SimulatedDisk, VerifiedBackend};
+use plimsoll_store::StoreError;
+use plimsoll_store::disk::{Crash, Disk, Fault, SECTOR_BYTES, SimulatedDisk, VerifiedBackend};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use std::collections::BTreeMap;
 

@@ -5,10 +5,10 @@ use std::ops::ControlFlow;
 
 use plimsoll::id::NodeId;
 use plimsoll::key::{Key, KeyRange, Value};
-use plimsoll::store::{Portion, Versions};
 use plimsoll::thunk::Direction;
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Versioned;
+use plimsoll_store::{Portion, Versions};
 use proptest::prelude::*;
 
 /// The suite over one implementation, as tests in a module. *Given* the module's name and empty

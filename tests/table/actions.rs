@@ -8,8 +8,8 @@ use plimsoll::decode_value;
 use plimsoll::prelude::*;
 use plimsoll::runtime::{ReadError, Unavailable, WorkerError};
 use plimsoll::schedule::{FAILURES, JobId};
-use plimsoll_core::internal::Administer;
-use plimsoll_core::internal::actions::{Lease, Step, StepOf};
+use plimsoll_engine::internal::Administer;
+use plimsoll_engine::internal::actions::{Lease, Step, StepOf};
 
 use super::{HOUR, STRICT, all, also_with_groups, builder, until};
 use crate::loopback::{Cluster, PATIENCE};
@@ -307,7 +307,7 @@ async fn an_argument_that_the_worker_lacks_makes_the_action_wait_unless_it_is_un
     let (calls, express) = (work(&database), enqueue(&database, "express").await);
     enqueue(&database, "unset").await;
     result(&database, "unset").await.unwrap();
-    let is_failing = async || plimsoll_core::internal::actions::is_failing(&pending(&database, express).await);
+    let is_failing = async || plimsoll_engine::internal::actions::is_failing(&pending(&database, express).await);
     until("it has had more leases than it has attempts", is_failing).await;
     let error = pending(&database, express).await.error.unwrap();
     assert!(error.contains("express"), "{error}");
@@ -360,7 +360,7 @@ async fn callers_and_workers_need_the_scopes_that_the_guide_names() {
 async fn no_action_is_leased_during_an_import() {
     let database = open().await;
     let id = enqueue(&database, "imported").await;
-    let mark = |marker| Administer::Load(vec![(plimsoll::thunk::Restoring::UNFINISHED.into(), marker)]);
+    let mark = |marker| Administer::Load(vec![(plimsoll_core::thunk::Restoring::UNFINISHED.into(), marker)]);
     database.submit(&mark(Some("an import".into()))).await.unwrap();
     let refused = database.submit(&StepOf::<Deliver>::from(Step::Lease(vec![id]))).await;
     assert!(refused.unwrap_err().to_string().contains("actions wait"));

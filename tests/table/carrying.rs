@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use plimsoll::client::admit;
-use plimsoll::codec::encode_value;
+use plimsoll::encode_value;
 use plimsoll::limits::VALUE_BYTES_MAX;
 use plimsoll::prelude::*;
-use plimsoll::thunk::{Direction, Get, Portion, Put, Registry, View, Wrapped};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::{Outcome, ThunkId, Versioned};
-use plimsoll_core::internal::{level, stamp};
+use plimsoll_core::thunk::{Direction, Get, Portion, Put, Registry, View, Wrapped};
+use plimsoll_engine::client::admit;
+use plimsoll_engine::internal::{level, stamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 

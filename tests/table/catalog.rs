@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use plimsoll::codec::encode_value;
+use plimsoll::encode_value;
 use plimsoll::prelude::*;
 use plimsoll::runtime::{OpenError, TableError};
 use plimsoll::table::catalog::TABLES;

@@ -196,6 +196,6 @@ async fn a_dropped_node_frees_its_directory_while_it_waits_to_declare_a_table() 
     let ready = tokio::time::timeout(Duration::from_secs(2), alone.table_ready("members")).await;
     assert!(ready.is_err(), "{ready:?}");
     drop(alone);
-    let is_free = async || plimsoll::store::disk::FolderDisk::open(cluster.folder.join("node-1")).is_ok();
+    let is_free = async || plimsoll_store::disk::FolderDisk::open(cluster.folder.join("node-1")).is_ok();
     until("the directory is free", is_free).await;
 }

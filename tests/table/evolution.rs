@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Debug;
 
-use plimsoll::codec::{Datum, decode_value, encode_value, without_annex};
 use plimsoll::prelude::*;
-use plimsoll::table::{KeyType, Number, RowError};
+use plimsoll_core::codec::{Datum, decode_value, encode_value, without_annex};
+use plimsoll_core::table::{KeyType, Number, RowError};
 use proptest::prelude::*;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

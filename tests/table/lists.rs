@@ -6,14 +6,14 @@ use std::ops::{Bound, RangeBounds};
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
-use plimsoll::client::staged::Stage;
+use plimsoll::Stage;
 use plimsoll::limits::VALUE_BYTES_MAX;
 use plimsoll::prelude::*;
 use plimsoll::schedule::{FAILURES, JOBS};
 use plimsoll::table::{Definition, IndexedTable};
 use plimsoll::thunk::Registry;
 use plimsoll::time::Hlc;
-use plimsoll_core::internal::DeleteLater;
+use plimsoll_engine::internal::DeleteLater;
 use serde::{Deserialize, Serialize};
 
 use super::{STRICT, all, builder, until};

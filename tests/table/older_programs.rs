@@ -4,10 +4,10 @@ use plimsoll::id::NodeId;
 use plimsoll::prelude::*;
 use plimsoll::schedule::{FAILURES, JOBS, JobId};
 use plimsoll::table::IndexedTable;
-use plimsoll::thunk::{Delete, DeleteRange, Level, Operation, Operations, Put, Registry};
 use plimsoll::transaction::{Outcome, ThunkId};
 use plimsoll::{decode_value, encode_value};
-use plimsoll_core::internal;
+use plimsoll_core::thunk::{Delete, DeleteRange, Level, Operation, Operations, Put, Registry};
+use plimsoll_engine::internal;
 use serde::{Deserialize, Serialize};
 
 use super::{HOUR, STRICT, all, builder, until};
@@ -60,8 +60,8 @@ type Thunks = (Remind, Echo, Plan, Inspect, Write);
 /// A cluster of one node that stays at this level.
 async fn node_at(name: &str, level: Level) -> (Cluster, Plimsoll) {
     let cluster = Cluster::begun(&format!("{name}-{level}"), 1, 1, Plimsoll::cluster());
-    let disk = plimsoll::store::disk::FolderDisk::open(cluster.folder.join("node-1")).unwrap();
-    let genesis = plimsoll::replica::Genesis::new(level.genesis(7), [NodeId::new(1)]);
+    let disk = plimsoll_store::disk::FolderDisk::open(cluster.folder.join("node-1")).unwrap();
+    let genesis = plimsoll_engine::replica::Genesis::new(level.genesis(7), [NodeId::new(1)]);
     genesis.unwrap().save(&disk).unwrap();
     drop(disk);
     let registry = internal::registry_at(Registry::with_builtins(), level);

@@ -1,7 +1,7 @@
 //! Tables from outside of transactions: rows and ranges at a snapshot, in both directions, and
 //! writes without a thunk of one's own.
 
-use plimsoll::protocol::{ReadMode, Scan};
+use plimsoll::query::{ReadMode, Scan};
 use plimsoll::runtime::ReadError;
 use plimsoll::table::{RowError, Table};
 

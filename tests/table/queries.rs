@@ -1,6 +1,6 @@
 //! Query functions and cursors. Every kind of reader finds what a list of the rows has.
 
-use plimsoll::client::staged::Stage;
+use plimsoll::Stage;
 use plimsoll::prelude::*;
 use plimsoll::role::{Client, Scope};
 use plimsoll::runtime::QueryError;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use plimsoll::prelude::*;
 use plimsoll::schedule::{FAILURES, JOBS, JobId};
-use plimsoll::thunk::DeleteRanges;
 use plimsoll::time::Hlc;
-use plimsoll_core::internal::Administer;
+use plimsoll_core::thunk::DeleteRanges;
+use plimsoll_engine::internal::Administer;
 
 use super::{HOUR, STRICT, all, builder, now, until};
 
@@ -217,7 +217,7 @@ async fn a_job_waits_for_its_thunk_and_for_the_end_of_a_restore() {
         (1, vec![])
     );
 
-    let mark = Key::from(plimsoll::thunk::Restoring::UNFINISHED);
+    let mark = Key::from(plimsoll_core::thunk::Restoring::UNFINISHED);
     let entries = vec![(mark.clone(), "begun".into())];
     database.submit(&plimsoll::thunk::Put { entries }).await.unwrap_err();
     database

@@ -1,7 +1,7 @@
 //! Tables in staged transactions: an index is looked up, and the row that it names is written.
 
-use plimsoll::client::staged::Stage;
-use plimsoll::protocol::{ReadMode, Scan};
+use plimsoll::Stage;
+use plimsoll::query::{ReadMode, Scan};
 use plimsoll::runtime::{StagedError, SubmitError};
 use plimsoll::table::Table;
 use plimsoll::thunk::Put;

@@ -1,12 +1,12 @@
 //! What is refused before it is submitted, and with which words; what cannot be registered.
 
-use plimsoll::client::{self, NotSubmitted};
 use plimsoll::id::TransactionId;
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::limits::{FOOTPRINT_KEYS_MAX, KEY_BYTES_MAX, RECORD_BYTES_MAX};
-use plimsoll::protocol::message::{Append, Message};
-use plimsoll::thunk::{Evaluation, Get, Put, Registry, RegistryError, Thunk, register_builtins};
-use plimsoll::transaction::{Abort, Footprint, ThunkId, Transaction};
+use plimsoll_core::thunk::{Evaluation, Get, Put, Registry, RegistryError, Thunk, register_builtins};
+use plimsoll_core::transaction::{Abort, Footprint, ThunkId, Transaction};
+use plimsoll_engine::client::{self, NotSubmitted};
+use plimsoll_protocol::message::{Append, Message};
 use serde::{Deserialize, Serialize};
 
 use crate::thunks::database::{Database, START_MS};
@@ -121,7 +121,7 @@ fn a_record_that_is_too_large_is_refused_by_its_arguments_and_by_its_whole() {
     let put = |bytes: usize| Put {
         entries: vec![("k".into(), Value::new(vec![0; bytes]))],
     };
-    let overhead = plimsoll::codec::encoded_len(&admit_builtin(&put(1 << 19)).expect("small")) - (1 << 19);
+    let overhead = plimsoll_core::codec::encoded_len(&admit_builtin(&put(1 << 19)).expect("small")) - (1 << 19);
     assert!(admit_builtin(&put(RECORD_BYTES_MAX - overhead)).is_ok());
     let error = admit_builtin(&put(RECORD_BYTES_MAX - overhead + 1)).unwrap_err();
     let (thunk, bytes) = (ThunkId::of::<Put>(), RECORD_BYTES_MAX + 1);
@@ -202,10 +202,13 @@ fn a_footprint_made_by_hand_is_put_in_order_so_that_peers_accept_its_record() {
         prev: hlc.prev(),
         upto: hlc,
         ahead_ms: 0,
-        records: vec![std::sync::Arc::new(plimsoll::transaction::Record { hlc, transaction })],
+        records: vec![std::sync::Arc::new(plimsoll_core::transaction::Record {
+            hlc,
+            transaction,
+        })],
     };
     assert_eq!(
-        plimsoll::protocol::validation::validate(&Message::Append(append)),
+        plimsoll_protocol::validation::validate(&Message::Append(append)),
         Ok(())
     );
     assert_eq!(database.run(&Untidy), Ok(()));

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use plimsoll::codec;
 use plimsoll::key::{Key, Value};
 use plimsoll::limits::VALUE_BYTES_MAX;
 use plimsoll::thunk::{
     Append, CompareAndSet, Delete, Get, Increment, Merge, Operator, Put, PutIfAbsent, Registry, Thunk,
 };
 use plimsoll::transaction::{Abort, Footprint, Outcome, ThunkId};
+use plimsoll_core::codec;
 
 use crate::thunks::database::{Database, number};
 

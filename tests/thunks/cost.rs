@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use plimsoll::codec;
 use plimsoll::key::{Direction, Key, KeyRange, Value};
 use plimsoll::limits::{EVALUATION_COST_MAX, VALUE_BYTES_MAX};
 use plimsoll::thunk::{Evaluation, Merge, Operator, Thunk};
 use plimsoll::transaction::{Abort, Footprint, Outcome};
+use plimsoll_core::codec;
 use serde::{Deserialize, Serialize};
 
 use crate::thunks::database::Database;

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use plimsoll::client;
-use plimsoll::executor::{Answer, SerialExecutor};
 use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::key::{Key, KeyRange, Value};
-use plimsoll::protocol::{Batch, Evaluated, Query, Scan};
-use plimsoll::store::disk::Disk;
-use plimsoll::store::versions::Flush;
-use plimsoll::store::{DiskVersions, MemoryVersions};
 use plimsoll::thunk::{Put, Registry, Thunk};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Abort, Outcome, Record, ThunkId, Transaction};
+use plimsoll_core::transaction::{Abort, Outcome, Record, ThunkId, Transaction};
+use plimsoll_engine::client;
+use plimsoll_engine::executor::{Answer, SerialExecutor};
+use plimsoll_protocol::{Batch, Evaluated, Query, Scan};
+use plimsoll_store::disk::Disk;
+use plimsoll_store::versions::Flush;
+use plimsoll_store::{DiskVersions, MemoryVersions};
 
 pub(crate) const START_MS: u64 = 1_800_000_000_000;
 

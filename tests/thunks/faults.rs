@@ -302,7 +302,7 @@ fn one_id_draws_the_same_numbers_on_every_replica_and_another_id_others() {
         }
         transaction.id = TransactionId::from_parts(START_MS, [name; 10]);
         match database.evaluate(transaction) {
-            Outcome::Committed(output) => plimsoll::codec::decode_value::<Vec<u64>>(&output).expect("numbers"),
+            Outcome::Committed(output) => plimsoll::decode_value::<Vec<u64>>(&output).expect("numbers"),
             Outcome::Aborted(abort) => panic!("{abort}"),
         }
     };

@@ -246,7 +246,7 @@ fn the_arguments_of_a_write_are_part_of_the_format() {
         .ignore("b", "2", Expected::Absent)
         .replace("c", "3")
         .append("d", number(1), Operator::Union);
-    let bytes = plimsoll::client::arguments(&write).expect("plain data");
+    let bytes = plimsoll_engine::client::arguments(&write).expect("plain data");
     let hex: String = bytes.as_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(
         hex,

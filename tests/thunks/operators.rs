@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use plimsoll::codec;
 use plimsoll::key::{Key, Value};
 use plimsoll::thunk::{Get, Merge, Operator, OperatorError, Registry, Write, Written};
+use plimsoll_core::codec;
 use proptest::prelude::*;
 
 use crate::thunks::database::{Database, number};

@@ -3,12 +3,12 @@
 
 use std::fmt::Debug;
 
-use plimsoll::client::{self, NotSubmitted};
 use plimsoll::id::TransactionId;
 use plimsoll::key::Value;
 use plimsoll::limits::{ABORT_TEXT_BYTES_MAX, CALLS_NESTED_MAX};
 use plimsoll::thunk::{CompareAndSet, Evaluation, FootprintError, Registry, Thunk};
 use plimsoll::transaction::{Abort, Footprint, ThunkId};
+use plimsoll_engine::client::{self, NotSubmitted};
 use serde::{Deserialize, Serialize};
 
 use crate::thunks::database::{Database, START_MS};

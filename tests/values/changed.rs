@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use plimsoll::codec::{DecodeError, decode_value, encode_value};
 use plimsoll::table::{Number, Table};
+use plimsoll_core::codec::{DecodeError, decode_value, encode_value};
 use proptest::prelude::*;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use plimsoll::codec::{DecodeError, EncodeError, decode_value, encode_value};
 use plimsoll::key::Value;
 use plimsoll::limits::{EMPTY_ELEMENTS_MAX, VALUE_NESTING_MAX};
+use plimsoll_core::codec::{DecodeError, EncodeError, decode_value, encode_value};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use serde::{Deserialize, Serialize};

@@ -1,11 +1,11 @@
 //! Types that write what they cannot read: refused when they are written, wherever that is.
 
-use plimsoll::codec::{EncodeError, decode_value, encode_value};
 use plimsoll::key::Key;
 use plimsoll::runtime::SubmitError;
 use plimsoll::table::Table;
 use plimsoll::thunk::{Evaluation, Thunk};
 use plimsoll::transaction::{Abort, Footprint};
+use plimsoll_core::codec::{EncodeError, decode_value, encode_value};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

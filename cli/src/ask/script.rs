@@ -107,7 +107,7 @@ fn operation(word: &str, fields: &mut impl Iterator<Item = Field>, form: Form) -
         "append" => Operation::merge(key, Operator::Append, value(next("bytes")?)?),
         "union" => {
             let element = vec![value(next("element")?)?.as_bytes().to_vec()];
-            let operand = plimsoll::codec::encode_value(&element).map_err(|error| error.to_string())?;
+            let operand = plimsoll::encode_value(&element).map_err(|error| error.to_string())?;
             Operation::merge(key, Operator::Union, operand)
         }
         _ => {

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use plimsoll::executor::Answer;
 use plimsoll::runtime::ReadError;
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_engine::executor::Answer;
 use plimsoll_workload::history::MicroOperation;
 use plimsoll_workload::record::{Caller, End, Record};
 use plimsoll_workload::{Call, WorkloadKind};

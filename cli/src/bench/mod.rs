@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use plimsoll::groups::GroupMap;
-use plimsoll::protocol::ReadMode;
+use plimsoll::query::ReadMode;
 use plimsoll_workload::history::History;
 use plimsoll_workload::random::Seed;
 use plimsoll_workload::record::Record;

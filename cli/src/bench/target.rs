@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use plimsoll::Plimsoll;
-use plimsoll::groups::{Layout, Rule};
+use plimsoll::Profile;
 use plimsoll::id::TransactionId;
 use plimsoll::key::Value;
-use plimsoll::protocol::config::Profile;
-use plimsoll::protocol::{Query, ReadMode};
+use plimsoll::query::{Query, ReadMode};
 use plimsoll::runtime::{ReadError, Rows, Snapshot, SubmitError};
-use plimsoll::transaction::{Settlement, ThunkId};
+use plimsoll_core::groups::{Layout, Rule};
+use plimsoll_core::transaction::{Settlement, ThunkId};
 use tempfile::TempDir;
 
 use crate::ask::access::{Place, credentials};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use plimsoll::limits::GROUPS_MAX;
-use plimsoll::protocol::ReadMode;
+use plimsoll::query::ReadMode;
 use plimsoll_workload::{Distribution, WorkloadConfig, WorkloadKind};
 
 use super::{Failure, print, say};

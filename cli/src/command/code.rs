@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use plimsoll::Refusal;
 use plimsoll::id::NodeId;
-use plimsoll::protocol::Refusal;
 use plimsoll::runtime::BuildStatus;
 use plimsoll::runtime::{CodeStatus, ReplicaStatus};
-use plimsoll::thunk::Level;
 use plimsoll::transaction::ThunkId;
+use plimsoll_core::thunk::Level;
 use serde_json::{Value, json};
 
 /// The commit from which this program was built; empty if that is not known.

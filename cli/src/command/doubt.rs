@@ -1,8 +1,8 @@
 //! `txn-status` and `resolve`: the outcome of a transaction whose answer was lost.
 
 use clap::Args;
+use plimsoll::Known;
 use plimsoll::Plimsoll;
-use plimsoll::executor::Known;
 use plimsoll::id::TransactionId;
 use plimsoll::thunk::Resolution;
 use plimsoll_http::shown;

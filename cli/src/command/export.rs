@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal};
 
 use clap::Args;
 use plimsoll::key::{Key, Value};
-use plimsoll::protocol::{ReadMode, Scan};
+use plimsoll::query::{ReadMode, Scan};
 use plimsoll::runtime::ReadError;
 use plimsoll::thunk::Registry;
 use plimsoll_http::typed::Typed;

@@ -2,8 +2,8 @@
 
 use clap::Args;
 use plimsoll::Plimsoll;
-use plimsoll_core::internal::figures::{Figures, combined, shown};
-use plimsoll_core::internal::handle::Handle;
+use plimsoll_engine::internal::figures::{Figures, combined, shown};
+use plimsoll_engine::internal::handle::Handle;
 use serde_json::json;
 
 use super::{Answer, Failure, say};

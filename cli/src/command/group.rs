@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use plimsoll::Change;
 use plimsoll::Plimsoll;
-use plimsoll::groups::{GroupId, GroupSet, Layout, Rule};
 use plimsoll::id::NodeId;
-use plimsoll::protocol::Change;
 use plimsoll::runtime::{ChangeMembersError, GroupLoad};
 use plimsoll::thunk::Registry;
+use plimsoll_core::groups::{GroupId, GroupSet, Layout, Rule};
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 

@@ -8,14 +8,14 @@ use std::thread;
 
 use clap::Args;
 use plimsoll::Plimsoll;
-use plimsoll::groups::{GroupId, GroupMap};
 use plimsoll::key::{Key, Value};
+use plimsoll_core::groups::{GroupId, GroupMap};
 
 use plimsoll::runtime::SubmitError;
 use plimsoll::text::{Lines, content};
-use plimsoll::thunk::{Put, Restoring};
-use plimsoll_core::internal::restores::IMPORTING;
-use plimsoll_core::internal::{Administer, is_protected, lacks_administer};
+use plimsoll_core::thunk::{Put, Restoring};
+use plimsoll_engine::internal::restores::IMPORTING;
+use plimsoll_engine::internal::{Administer, is_protected, lacks_administer};
 use serde_json::json;
 use tokio::sync::mpsc::{Receiver, channel};
 use tokio::task::JoinSet;

@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 use clap::{Args, ValueEnum};
 use plimsoll::Plimsoll;
 use plimsoll::action::{ACTIONS, ActionId, Pending};
-use plimsoll::codec::{Datum, decode_value};
-use plimsoll::protocol::{ReadMode, Scan};
+use plimsoll::query::{ReadMode, Scan};
 use plimsoll::runtime::{ReadError, Snapshot};
-use plimsoll::schedule::{self, FAILURES, JOBS, Job, JobId};
 use plimsoll::table::TableKey;
 use plimsoll::time::Hlc;
-use plimsoll_core::internal::actions;
+use plimsoll_core::codec::{Datum, decode_value};
+use plimsoll_core::schedule::{self, FAILURES, JOBS, Job, JobId};
+use plimsoll_engine::internal::actions;
 use serde_json::{Value as Json, json};
 
 use super::{Answer, Failure};

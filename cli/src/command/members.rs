@@ -8,13 +8,13 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
-use plimsoll_core::internal::handle::Handle;
+use plimsoll_engine::internal::handle::Handle;
 
-use plimsoll::protocol::{Change, Placement};
 use plimsoll::runtime::BuildStatus;
 use plimsoll::runtime::{CodeStatus, Distant, Health, ReplicaStatus};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll_http::shown::{self, Standing, rest, silent, word};
+use plimsoll_protocol::{Change, Placement};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -493,7 +493,7 @@ mod tests {
             lacking: BTreeMap::new(),
             divergence: None,
             now: WallTime(NOW_MS * 1_000),
-            standing: plimsoll::protocol::node::Standing::Serving,
+            standing: plimsoll_protocol::node::Standing::Serving,
             resting: BTreeMap::new(),
             refused: BTreeMap::new(),
             one_way_us: one_way.into(),
@@ -512,7 +512,7 @@ mod tests {
             flushes: Default::default(),
             tables: Default::default(),
             groups: Vec::new(),
-            counters: plimsoll::protocol::node::Counters::default(),
+            counters: plimsoll_protocol::node::Counters::default(),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use plimsoll::Plimsoll;
-use plimsoll::protocol::ReadMode;
+use plimsoll::query::ReadMode;
 use plimsoll_http::{CallError, shown};
 
 use super::{Answer, Failure};

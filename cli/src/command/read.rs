@@ -3,14 +3,14 @@
 use clap::Args;
 use plimsoll::Plimsoll;
 use plimsoll::key::{Key, KeyRange};
-use plimsoll::protocol::{Query, ReadMode, Scan};
+use plimsoll::query::{Query, ReadMode, Scan};
 use plimsoll::runtime::{ReadError, Rows};
-use plimsoll::table::range_of;
 use plimsoll::thunk::Registry;
 use plimsoll::time::Hlc;
 use plimsoll::transaction::Versioned;
-use plimsoll_core::internal::plain_at;
-use plimsoll_core::internal::reads::Walk;
+use plimsoll_core::table::range_of;
+use plimsoll_engine::internal::plain_at;
+use plimsoll_engine::internal::reads::Walk;
 use plimsoll_http::typed::Typed;
 use serde_json::json;
 

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use plimsoll::Plimsoll;
-use plimsoll::groups::GroupId;
 use plimsoll::id::NodeId;
-use plimsoll::protocol::{Change, Placement};
+use plimsoll_core::groups::GroupId;
+use plimsoll_protocol::{Change, Placement};
 use serde_json::json;
 
 use super::members::{Asked, latest};

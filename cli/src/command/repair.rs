@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use plimsoll::Plimsoll;
-use plimsoll::replica::Repair;
-use plimsoll::store::StoreError;
-use plimsoll_core::internal::OTHER_CODE;
+use plimsoll_engine::internal::OTHER_CODE;
+use plimsoll_engine::replica::Repair;
+use plimsoll_store::StoreError;
 use serde_json::{Value, json};
 
 use super::{Answer, Failure, say};

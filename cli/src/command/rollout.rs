@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
-use plimsoll::protocol::{Query, ReadMode};
+use plimsoll::query::{Query, ReadMode};
 use plimsoll::runtime::{BuildStatus, ReplicaStatus};
-use plimsoll_core::internal::builds::Active;
-use plimsoll_core::internal::handle::Handle;
+use plimsoll_engine::internal::builds::Active;
+use plimsoll_engine::internal::handle::Handle;
 
 type Builds = BTreeMap<NodeId, BuildStatus>;
 

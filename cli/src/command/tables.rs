@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use clap::Args;
 use plimsoll::Plimsoll;
-use plimsoll::codec::{Annexed, Datum, decode_value};
 use plimsoll::key::{Key, KeyRange};
-use plimsoll::protocol::{Query, ReadMode, Scan};
+use plimsoll::query::{Query, ReadMode, Scan};
 use plimsoll::runtime::{ReadError, Snapshot, TableError};
 use plimsoll::schedule::FAILURES;
 use plimsoll::table::catalog::{self, TABLES, TableState};
-use plimsoll::table::{KeyType, name_in, range_of};
 use plimsoll::thunk::Registry;
-use plimsoll_core::internal::feeds::{FeedLag, feeds, lags};
-use plimsoll_core::internal::has_failed;
+use plimsoll_core::codec::{Annexed, Datum, decode_value};
+use plimsoll_core::table::{KeyType, name_in, range_of};
+use plimsoll_engine::internal::feeds::{FeedLag, feeds, lags};
+use plimsoll_engine::internal::has_failed;
 use serde_json::{Value as Json, json};
 use tokio::time::timeout;
 

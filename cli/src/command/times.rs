@@ -5,7 +5,7 @@ use std::io::{IsTerminal, stdout};
 
 use plimsoll::thunk::Registry;
 use plimsoll::time::Hlc;
-use plimsoll_core::internal::schema::{Interface, Type};
+use plimsoll_engine::internal::schema::{Interface, Type};
 use serde_json::Value as Json;
 
 use crate::ask::shown::json_line;

@@ -2,10 +2,10 @@
 
 use clap::Args;
 use plimsoll::Plimsoll;
-use plimsoll::executor::KeyChange;
 use plimsoll::runtime::{Batch, Watch, WatchError};
 use plimsoll::thunk::Registry;
 use plimsoll::time::Timestamp;
+use plimsoll_engine::executor::KeyChange;
 use plimsoll_http::typed::Typed;
 use serde_json::json;
 

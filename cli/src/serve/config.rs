@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use plimsoll::Profile;
 use plimsoll::net::Address;
-use plimsoll::protocol::config::Profile;
 use plimsoll_http::{Access, Origin};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};

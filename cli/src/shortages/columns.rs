@@ -9,11 +9,11 @@ use std::{env, fs};
 
 use futures_util::future::join_all;
 use plimsoll::Profile;
-use plimsoll::driver::ReplicaStatus;
 use plimsoll::id::{ClusterId, NodeId};
 use plimsoll::net::{Authority, Credentials};
 use plimsoll::prelude::*;
 use plimsoll::runtime::OpenError;
+use plimsoll_engine::driver::ReplicaStatus;
 use tokio::time::sleep;
 
 use super::rows::Shortage;

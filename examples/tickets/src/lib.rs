@@ -4,8 +4,8 @@ mod provider;
 
 use std::time::Duration;
 
+use plimsoll::Stage;
 use plimsoll::action::{Action, ActionError, Failed, Run, action};
-use plimsoll::client::staged::Stage;
 use plimsoll::prelude::*;
 use plimsoll::table::{Number, Taken};
 use plimsoll::thunk::{Registry, RegistryError};

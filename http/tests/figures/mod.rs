@@ -4,13 +4,13 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use plimsoll::client::admit;
-use plimsoll::codec::encode_value;
+use plimsoll::encode_value;
 use plimsoll::prelude::*;
-use plimsoll::thunk::{Portion, Put, Registry, View};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::{ThunkId, Versioned};
-use plimsoll_core::internal::figures;
+use plimsoll_core::thunk::{Portion, Put, Registry, View};
+use plimsoll_engine::client::admit;
+use plimsoll_engine::internal::figures;
 
 thread_local! {
     static NOW: Cell<Duration> = const { Cell::new(Duration::ZERO) };

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll_core::id::{Epoch, NodeId, TransactionId};
-use plimsoll_core::protocol::LogEntry;
-use plimsoll_core::protocol::decree::{Ballot, Decree};
-use plimsoll_core::protocol::message::Message;
 use plimsoll_core::time::{Hlc, Timestamp};
+use plimsoll_protocol::LogEntry;
+use plimsoll_protocol::decree::{Ballot, Decree};
+use plimsoll_protocol::message::Message;
 
 use crate::host::Place;
 use crate::property::{Broken, Invariant, Milestone, Reached};

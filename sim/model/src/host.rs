@@ -5,9 +5,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use plimsoll_core::id::{Epoch, NodeId, TransactionId};
-use plimsoll_core::protocol::node::Node;
-use plimsoll_core::protocol::{Batch, LogEntry, SyncMark};
 use plimsoll_core::time::{Hlc, Monotonic, Timestamp};
+use plimsoll_protocol::node::Node;
+use plimsoll_protocol::{Batch, LogEntry, SyncMark};
 
 /// The place of a record: its epoch, its coordinator, its time.
 pub type Place = (Epoch, NodeId, Hlc);

@@ -1,6 +1,6 @@
 //! An exhaustive check of Plimsoll's protocol core on small clusters.
 //!
-//! The node that is checked is the production one, [`plimsoll_core::protocol::node::Node`]: a state of
+//! The node that is checked is the production one, [`plimsoll_protocol::node::Node`]: a state of
 //! the model is two or three of them, their logs, the frames in flight, and what must be remembered
 //! for the properties. `stateright` goes through every order of deliveries, syncs, crashes and
 //! submissions, up to the bounds of [`Settings`](settings::Settings). What is bounded and what is

@@ -9,7 +9,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use plimsoll_core::codec::decode_plain;
-use plimsoll_core::protocol::LogEntry;
+use plimsoll_protocol::LogEntry;
 
 use crate::action::Action;
 use crate::host::Host;

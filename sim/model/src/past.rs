@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use plimsoll_core::id::{Epoch, NodeId};
-use plimsoll_core::protocol::LogEntry;
-use plimsoll_core::protocol::config::Membership;
-use plimsoll_core::protocol::decree::{Ballot, Decree};
 use plimsoll_core::quorum::majority;
 use plimsoll_core::time::{Hlc, Timestamp};
+use plimsoll_protocol::LogEntry;
+use plimsoll_protocol::config::Membership;
+use plimsoll_protocol::decree::{Ballot, Decree};
 
 use crate::history::History;
 use crate::property::Broken;

@@ -7,9 +7,9 @@
 use std::fmt;
 
 use plimsoll_core::id::NodeId;
-use plimsoll_core::protocol::decree::Decree;
 use plimsoll_core::quorum::majority;
 use plimsoll_core::time::Hlc;
+use plimsoll_protocol::decree::Decree;
 
 use crate::host::Host;
 use crate::settings::Settings;

@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Write};
 
-use plimsoll_core::protocol::message::Message;
+use plimsoll_protocol::message::Message;
 
 use crate::action::Action;
 use crate::property::{Invariant, Milestone};

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use plimsoll_core::id::{ClusterId, Epoch, NodeId, StorageId};
-use plimsoll_core::protocol::Bug;
-use plimsoll_core::protocol::config::{Membership, NodeConfig, Profile, Start};
 use plimsoll_core::thunk::Level;
 use plimsoll_core::time::{Hlc, WallTime};
+use plimsoll_protocol::Bug;
+use plimsoll_protocol::config::{Membership, NodeConfig, Profile, Start};
 
 use crate::logs::Logs;
 use crate::scene::Scene;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, LazyLock};
 
-use plimsoll_core::protocol::message::Message;
+use plimsoll_protocol::message::Message;
 
 use crate::history::History;
 use crate::host::Host;

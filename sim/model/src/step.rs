@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use plimsoll_core::id::{NodeId, RequestId, TransactionId};
 use plimsoll_core::key::Value;
-use plimsoll_core::protocol::message::Message;
-use plimsoll_core::protocol::node::Node;
-use plimsoll_core::protocol::{Batch, Effect, Evaluated, Input, LogEntry, Query, ReadMode, Recovered, Reply};
 use plimsoll_core::time::{Hlc, Monotonic, Now, Timestamp, WallTime};
 use plimsoll_core::transaction::{Footprint, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_protocol::message::Message;
+use plimsoll_protocol::node::Node;
+use plimsoll_protocol::{Batch, Effect, Evaluated, Input, LogEntry, Query, ReadMode, Recovered, Reply};
 
 use crate::action::{Action, Arrival};
 use crate::history::History;

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use plimsoll_core::id::NodeId;
-use plimsoll_core::internal::reads::testimony_of;
 use plimsoll_core::time::Hlc;
+use plimsoll_engine::internal::reads::testimony_of;
 
 use crate::history::History;
 use crate::host::Host;

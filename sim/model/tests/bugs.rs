@@ -1,11 +1,11 @@
 //! Every bug that can be planted is found, by a shortest way, and what the search reports without
 //! it is nothing.
 
-use plimsoll_core::protocol::Bug;
 use plimsoll_model::property::Invariant;
 use plimsoll_model::scene::Scene;
 use plimsoll_model::search::search;
 use plimsoll_model::settings::{Disk, Settings};
+use plimsoll_protocol::Bug;
 
 /// What a search with the bug finds first, and after how many actions.
 struct Expected {

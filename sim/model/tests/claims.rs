@@ -7,18 +7,18 @@
 
 use std::sync::Arc;
 
-use plimsoll_core::client::{admit_dry_run, admit_wrapped, arguments};
-use plimsoll_core::executor::{Participant, SerialExecutor};
 use plimsoll_core::groups::{Given, GroupId, GroupMap, Layout, Route};
 use plimsoll_core::handoff::Batch;
 use plimsoll_core::id::{NodeId, TransactionId};
-use plimsoll_core::internal::groups::claim;
 use plimsoll_core::key::{Direction, Key, KeyRange};
-use plimsoll_core::store::{MemoryVersions, Versions};
 use plimsoll_core::table::Table;
 use plimsoll_core::thunk::{Evaluation, Registry, Thunk};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Abort, Footprint, Outcome, Record, Settlement, ThunkId, Transaction};
+use plimsoll_engine::client::{admit_dry_run, admit_wrapped, arguments};
+use plimsoll_engine::executor::{Participant, SerialExecutor};
+use plimsoll_engine::internal::groups::claim;
+use plimsoll_store::{MemoryVersions, Versions};
 use serde::{Deserialize, Serialize};
 
 #[path = "../src/dice.rs"]

@@ -1,7 +1,7 @@
 //! Walks through clusters of groups: all checks hold, and each rule that is left out breaks one.
 
 use plimsoll_core::groups::GroupBug;
-use plimsoll_core::internal::groups::LateBug;
+use plimsoll_engine::internal::groups::LateBug;
 use plimsoll_model::groups::{sweep, sweep_late};
 
 #[test]

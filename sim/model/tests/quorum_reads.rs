@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use plimsoll_core::id::NodeId;
-use plimsoll_core::internal::client::{
-    Candidate, Dated, QuorumRead, ReadBug, Step, Verdict, Witnesses, testified_mode,
-};
-use plimsoll_core::internal::reads::{Present, Testimony};
 use plimsoll_core::query::ReadMode;
 use plimsoll_core::time::{Hlc, Monotonic};
+use plimsoll_engine::internal::client::{
+    Candidate, Dated, QuorumRead, ReadBug, Step, Verdict, Witnesses, testified_mode,
+};
+use plimsoll_engine::internal::reads::{Present, Testimony};
 
 const WRITE: Hlc = Hlc::from_bits(10);
 const EXPIRY: Hlc = Hlc::from_bits(20);

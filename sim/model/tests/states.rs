@@ -3,12 +3,12 @@
 
 use std::path::Path;
 
-use plimsoll_core::protocol::Bug;
 use plimsoll_model::logs::Logs;
 use plimsoll_model::property::{Invariant, Milestone};
 use plimsoll_model::search::search;
 use plimsoll_model::settings::{Disk, Settings};
 use plimsoll_model::walk::walk;
+use plimsoll_protocol::Bug;
 
 /// One node has promised a ballot on the end of the epoch. It lacks a record that the other two
 /// hold.

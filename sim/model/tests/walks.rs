@@ -1,9 +1,9 @@
 //! Walks with wider bounds than a search can have: all holds, and everything happens.
 
-use plimsoll_core::protocol::Bug;
 use plimsoll_model::property::Milestone;
 use plimsoll_model::settings::{Disk, Settings};
 use plimsoll_model::walk::walk;
+use plimsoll_protocol::Bug;
 
 fn wide() -> Settings {
     Settings {

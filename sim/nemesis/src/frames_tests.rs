@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use plimsoll::id::{ClusterId, Epoch, NodeId};
 use plimsoll::net::{Authority, Bounds, Credentials, Endpoint, Peers, Service};
-use plimsoll::protocol::message::{Append, Message};
 use plimsoll::time::Hlc;
+use plimsoll_protocol::message::{Append, Message};
 use plimsoll_workload::random::Seed;
 use tokio::sync::mpsc::{Receiver, channel};
 use tokio::time::{sleep, timeout};

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use plimsoll::Plimsoll;
-use plimsoll::protocol::ReadMode;
+use plimsoll::query::ReadMode;
 use plimsoll::thunk::Resolution;
 use plimsoll::transaction::Outcome;
 use plimsoll_workload::history::MicroOperation;

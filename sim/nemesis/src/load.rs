@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use plimsoll::Plimsoll;
-use plimsoll::protocol::ReadMode;
+use plimsoll::query::ReadMode;
 use plimsoll::runtime::SubmitError;
 use plimsoll::time::Timestamp;
-use plimsoll::transaction::{Abort, Outcome, Settlement};
+use plimsoll_core::transaction::{Abort, Outcome, Settlement};
 use plimsoll_workload::history::{History, MicroOperation, function};
 use plimsoll_workload::random::{Seed, Stream};
 use plimsoll_workload::record::{Caller, End, Record};

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use plimsoll::Change;
 use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
-use plimsoll::protocol::Change;
-use plimsoll::protocol::node::Standing;
 use plimsoll::runtime::GroupStatus;
 use plimsoll::runtime::ReplicaStatus;
+use plimsoll_protocol::node::Standing;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::cluster::Cluster;

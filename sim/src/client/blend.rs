@@ -1,6 +1,6 @@
 //! Several workloads at once: each call of a client belongs to one of them, drawn by their shares.
 
-use plimsoll::protocol::ReadMode;
+use plimsoll::query::ReadMode;
 use plimsoll_workload::random::Stream;
 
 use super::script::{Script, Scripts};

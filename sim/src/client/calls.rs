@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use plimsoll::client::admit_wrapped;
-use plimsoll::protocol::ReadMode;
-use plimsoll::thunk::Wrapped;
-use plimsoll_core::internal::groups::destination;
+use plimsoll::query::ReadMode;
+use plimsoll_core::thunk::Wrapped;
+use plimsoll_engine::client::admit_wrapped;
+use plimsoll_engine::internal::groups::destination;
 use plimsoll_workload::history::function;
 
 use super::doubt::{Request, Told, told};

@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use plimsoll::client::staged::{Stage, Staging};
-use plimsoll::protocol::ReadMode;
+use plimsoll::query::ReadMode;
 use plimsoll::thunk::Registry;
+use plimsoll::{Stage, Staging};
 use plimsoll_workload::random::Stream;
 use plimsoll_workload::ring::turn;
 use plimsoll_workload::{Choice, ChoiceError, Workload, WorkloadConfig, WorkloadKind, build, choice};

@@ -7,13 +7,13 @@
 //! requests under way at once. Those that are answered when the call is over must say the same as
 //! the first answer.
 
-use plimsoll::client;
-use plimsoll::executor::{Known, Status};
 use plimsoll::id::TransactionId;
 use plimsoll::key::Value;
 use plimsoll::thunk::Resolution;
 use plimsoll::time::Timestamp;
-use plimsoll::transaction::{Abort, Outcome, Settlement, ThunkId};
+use plimsoll_core::transaction::{Abort, Outcome, Settlement, ThunkId};
+use plimsoll_engine::client;
+use plimsoll_engine::executor::{Known, Status};
 
 use super::Fleet;
 use super::recorder::Caller;

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use plimsoll::client::{admit, resolve};
-use plimsoll::executor::SerialExecutor;
 use plimsoll::id::{NodeId, TransactionId};
-use plimsoll::protocol::Batch;
-use plimsoll::store::MemoryVersions;
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Record, Settlement, Transaction};
+use plimsoll_core::transaction::{Record, Settlement, Transaction};
+use plimsoll_engine::client::{admit, resolve};
+use plimsoll_engine::executor::SerialExecutor;
+use plimsoll_protocol::Batch;
+use plimsoll_store::MemoryVersions;
 use plimsoll_workload::registry;
 
 use super::Fleet;

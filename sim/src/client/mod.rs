@@ -32,8 +32,8 @@ mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use plimsoll::groups::Layout;
 use plimsoll::thunk::Registry;
+use plimsoll_core::groups::Layout;
 use plimsoll_workload::random::Seed;
 use plimsoll_workload::registry_for;
 use plimsoll_workload::{ChoiceError, WorkloadConfig, WorkloadKind, build};

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use plimsoll::client::staged::{Stage, Staging};
-use plimsoll::protocol::ReadMode;
+use plimsoll::query::ReadMode;
 use plimsoll::thunk::Registry;
+use plimsoll::{Stage, Staging};
 use plimsoll_workload::open::{count_items, push_declared, push_open, staged_push};
 use plimsoll_workload::random::Stream;
 use plimsoll_workload::{Choice, ChoiceError, Work, Workload, WorkloadConfig, WorkloadKind, build, choice};

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use plimsoll::id::TransactionId;
 use plimsoll::key::Value;
-use plimsoll::protocol::{Query, ReadMode};
+use plimsoll::query::{Query, ReadMode};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::{Abort, Footprint, ThunkId};
 use plimsoll_workload::history::MicroOperation;

@@ -2,7 +2,7 @@
 //! again if it has changed.
 
 use plimsoll::key::{Key, Value};
-use plimsoll::protocol::{Query, ReadMode};
+use plimsoll::query::{Query, ReadMode};
 use plimsoll::thunk::CompareAndSet;
 use plimsoll::transaction::{Abort, ThunkId};
 use plimsoll_workload::check::{Checks, Observed, Workload};
@@ -87,7 +87,7 @@ impl Script for Swap {
                 };
                 Next::Ask(Ask::Submit {
                     thunk: ThunkId::of::<CompareAndSet>(),
-                    arguments: plimsoll::client::arguments(&thunk).unwrap(),
+                    arguments: plimsoll_engine::client::arguments(&thunk).unwrap(),
                 })
             }
             Reply::Aborted(Abort::Refused(_)) => self.read(),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use plimsoll::groups::Layout;
+use plimsoll_core::groups::Layout;
 use plimsoll_workload::random::Stream;
 use plimsoll_workload::{Call, Workload, groups_of};
 

@@ -10,11 +10,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use plimsoll::client::staged::{self, Ask as Asked, AskId, End as StagedEnd, Ended, Mailbox, Stage, Staging, Told};
 use plimsoll::id::TransactionId;
 use plimsoll::key::Value;
-use plimsoll::thunk::{Registry, Reserve, Thunk, Wrapped};
-use plimsoll::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_core::thunk::{Registry, Reserve, Thunk, Wrapped};
+use plimsoll_core::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_engine::client::staged::{
+    self, Ask as Asked, AskId, End as StagedEnd, Ended, Mailbox, Stage, Staging, Told,
+};
 use plimsoll_workload::history::MicroOperation;
 use plimsoll_workload::random::Stream;
 use plimsoll_workload::{Call, WorkloadConfig};

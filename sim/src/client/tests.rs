@@ -330,7 +330,7 @@ fn an_after_read_asks_for_what_its_client_has_seen() {
     let mut after = 0;
     for (_, _, request) in &fake.arrivals {
         if let RequestBody::Read {
-            mode: plimsoll::protocol::ReadMode::After(at),
+            mode: plimsoll::query::ReadMode::After(at),
             ..
         } = &request.body
         {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
-use plimsoll::codec::encode_plain;
-use plimsoll::protocol::LogEntry;
+use plimsoll_core::codec::encode_plain;
+use plimsoll_protocol::LogEntry;
 use plimsoll_sim::bundled;
 use plimsoll_sim::run::logs_at_epoch_end;
 use plimsoll_sim::scenario::ScenarioError;

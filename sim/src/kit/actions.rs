@@ -8,12 +8,12 @@ use std::rc::Rc;
 
 use plimsoll::action::{ACTIONS, Action, ActionError, Run};
 use plimsoll::decode_value;
-use plimsoll::protocol::ReadMode;
+use plimsoll::query::ReadMode;
 use plimsoll::schedule::JOBS;
 use plimsoll::thunk::{RESERVED_PREFIX, Registry};
-use plimsoll::time::Monotonic;
 use plimsoll::transaction::ThunkId;
-use plimsoll_core::internal::actions::{
+use plimsoll_core::time::Monotonic;
+use plimsoll_engine::internal::actions::{
     ACTION_PREFIX, Lease, Look, Report, Setback, Step, Survey, Task, Terms, Ticket, Worker,
 };
 use plimsoll_workload::history::MicroOperation;

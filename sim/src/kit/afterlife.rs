@@ -6,11 +6,11 @@ use std::rc::Rc;
 
 use plimsoll::groups::GroupMap;
 use plimsoll::key::{Key, Value};
-use plimsoll::thunk::{Registry, Restoring};
 use plimsoll::time::Timestamp;
-use plimsoll_core::internal::Administer;
-use plimsoll_core::internal::builds::build_of;
-use plimsoll_core::internal::restores::IMPORTING;
+use plimsoll_core::thunk::{Registry, Restoring};
+use plimsoll_engine::internal::Administer;
+use plimsoll_engine::internal::builds::build_of;
+use plimsoll_engine::internal::restores::IMPORTING;
 use plimsoll_workload::random::Seed;
 
 use super::replay::{Outcomes, Replay};

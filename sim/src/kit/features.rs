@@ -1,7 +1,7 @@
 //! What Plimsoll's own swarms add to a kit.
 
 use plimsoll::time::Hlc;
-use plimsoll_core::internal::builds::Build;
+use plimsoll_engine::internal::builds::Build;
 use plimsoll_workload::check::Verdict;
 
 use super::replay::Outcomes;

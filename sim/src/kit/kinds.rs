@@ -5,13 +5,13 @@ use std::any::TypeId;
 use std::collections::BTreeMap;
 
 use plimsoll::action::Action;
-use plimsoll::codec;
 use plimsoll::key::Value;
 use plimsoll::table::Definition;
-use plimsoll::thunk::{Registry, Thunk, Wrapped, unwrapped};
 use plimsoll::transaction::Outcome;
 use plimsoll::transaction::ThunkId;
-use plimsoll_core::internal::actions::StepOf;
+use plimsoll_core::codec;
+use plimsoll_core::thunk::{Registry, Thunk, Wrapped, unwrapped};
+use plimsoll_engine::internal::actions::StepOf;
 
 use super::words::{Tables, in_words};
 
@@ -113,7 +113,7 @@ fn told<T: Thunk>(arguments: &Value) -> Result<String, String> {
 }
 
 fn told_output<T: Thunk>(output: &Value) -> Result<String, String> {
-    let decoded = plimsoll::client::output::<T>(&Outcome::Committed(output.clone())).map_err(|error| {
+    let decoded = plimsoll_engine::client::output::<T>(&Outcome::Committed(output.clone())).map_err(|error| {
         format!(
             "the output of thunk {} could not be decoded: {error}",
             ThunkId::of::<T>()

@@ -34,13 +34,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
 use plimsoll::action::{Action, ActionError, Run};
-use plimsoll::client::arguments;
-use plimsoll::client::staged::{Stage, Staging};
 use plimsoll::groups::Rule;
 use plimsoll::table::{Definition, Table, TableKey};
 use plimsoll::thunk::Thunk;
 use plimsoll::transaction::{Abort, ThunkId};
-use plimsoll_core::internal::actions::StepOf;
+use plimsoll::{Stage, Staging};
+use plimsoll_engine::client::arguments;
+use plimsoll_engine::internal::actions::StepOf;
 use plimsoll_workload::check::Verdict;
 use serde::de::DeserializeOwned;
 
@@ -293,14 +293,14 @@ impl Kit {
         self.asking(weight, draw)
     }
 
-    /// Sets a workload in [stages](plimsoll::client::staged): `draw` gets random numbers and
+    /// Sets a workload in [stages](plimsoll_engine::client::staged): `draw` gets random numbers and
     /// returns the stages of the next transaction.
     ///
     /// `draw` must take its random numbers from its argument only. The stages may be run several
     /// times. They may await only what they read through their [`Stage`].
     ///
     /// ```
-    /// use plimsoll::client::staged::Stage;
+    /// use plimsoll::Stage;
     /// use plimsoll::key::{Key, KeyRange};
     /// use plimsoll::thunk::Increment;
     /// use plimsoll::transaction::Abort;

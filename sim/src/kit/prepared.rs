@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use plimsoll::id::TransactionId;
 
-use plimsoll::transaction::{Outcome, Settlement};
+use plimsoll_core::transaction::{Outcome, Settlement};
 use plimsoll_workload::random::Stream;
 
 use super::scripts::Drawn;

@@ -14,19 +14,19 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use plimsoll::client::admit;
-use plimsoll::codec::decode_plain;
-use plimsoll::groups::{GroupId, Layout, Route};
 use plimsoll::id::TransactionId;
 use plimsoll::key::{Direction, Key, KeyRange, Value};
 use plimsoll::limits::{ID_AHEAD_MAX, OUTCOME_WINDOW};
-use plimsoll::thunk::{DeleteRange, Effects, Portion, Registry, View as _, unwrapped};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::Transaction;
 use plimsoll::transaction::{Abort, Outcome, ThunkId, Versioned};
-use plimsoll_core::internal::builds::{self, Active, Build};
-use plimsoll_core::internal::groups::map_at;
-use plimsoll_core::internal::{is_expired_row, stamp};
+use plimsoll_core::codec::decode_plain;
+use plimsoll_core::groups::{GroupId, Layout, Route};
+use plimsoll_core::thunk::{DeleteRange, Effects, Portion, Registry, View as _, unwrapped};
+use plimsoll_core::transaction::Transaction;
+use plimsoll_engine::client::admit;
+use plimsoll_engine::internal::builds::{self, Active, Build};
+use plimsoll_engine::internal::groups::map_at;
+use plimsoll_engine::internal::{is_expired_row, stamp};
 use plimsoll_workload::check::ReplicaTrace;
 
 use super::invariant::Invariants;
@@ -164,10 +164,10 @@ impl Replay<'_> {
         }
         let mut transaction =
             admit(&self.registries[0], id, thunk.clone(), arguments.clone()).map_err(|error| error.to_string())?;
-        stamp(&mut transaction, plimsoll::thunk::Level::CURRENT);
+        stamp(&mut transaction, plimsoll_core::thunk::Level::CURRENT);
         if let Some(layout) = self.layout {
             layout.mark(&mut transaction);
-            plimsoll_core::internal::groups::mark_home(layout, &mut transaction);
+            plimsoll_engine::internal::groups::mark_home(layout, &mut transaction);
         }
         Ok(transaction)
     }
@@ -424,7 +424,7 @@ mod tests {
         let entries = vec![(key.clone(), value.clone())];
         let (thunk, arguments) = (
             ThunkId::of::<Put>(),
-            plimsoll::client::arguments(&Put { entries }).unwrap(),
+            plimsoll_engine::client::arguments(&Put { entries }).unwrap(),
         );
         let timestamp = Timestamp { hlc: second(3), node };
         let seen = Seen {

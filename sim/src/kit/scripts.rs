@@ -6,13 +6,13 @@ use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use plimsoll::client::admit_wrapped;
-use plimsoll::client::staged::{Stage, Staging};
 use plimsoll::id::TransactionId;
 use plimsoll::key::Value;
-use plimsoll::protocol::ReadMode;
-use plimsoll::thunk::{Registry, Thunk, unwrapped};
+use plimsoll::query::ReadMode;
 use plimsoll::transaction::{Abort, ThunkId};
+use plimsoll::{Stage, Staging};
+use plimsoll_core::thunk::{Registry, Thunk, unwrapped};
+use plimsoll_engine::client::admit_wrapped;
 use plimsoll_workload::history::MicroOperation;
 use plimsoll_workload::random::{Seed, Stream};
 
@@ -22,8 +22,8 @@ use super::memory::Memory;
 use super::seen::{Seen, Sight, Submitted, entries_of, everything};
 use super::timetable::Departure;
 use crate::client::{Ask, Ending, Event, Next, Noted, Reply, Script, Scripts, StagedScript, Turn, new_id};
-use plimsoll_core::internal::actions::Step;
-use plimsoll_core::internal::builds::Called;
+use plimsoll_engine::internal::actions::Step;
+use plimsoll_engine::internal::builds::Called;
 
 /// How long a client rests that has nothing to submit, in microseconds.
 const REST_US: u64 = 50_000;

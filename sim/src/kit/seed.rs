@@ -8,9 +8,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use plimsoll::id::{NodeId, TransactionId};
-use plimsoll::thunk::unwrapped;
 use plimsoll::time::Timestamp;
-use plimsoll::transaction::{Abort, Outcome, ThunkId, Transaction};
+use plimsoll_core::thunk::unwrapped;
+use plimsoll_core::transaction::{Abort, Outcome, ThunkId, Transaction};
 use plimsoll_workload::check::{self, Checks, Verdict, Violation};
 use plimsoll_workload::random::Seed;
 
@@ -39,8 +39,8 @@ use crate::world::stalls::Stall;
 use crate::world::subscriber::Neighbours;
 use crate::world::{Content, Release, World};
 use crate::world::{divergence, is_of_nodes};
-use plimsoll_core::internal::builds::set_build;
-use plimsoll_core::internal::groups::{has_wrong_home, implied_rules};
+use plimsoll_engine::internal::builds::set_build;
+use plimsoll_engine::internal::groups::{has_wrong_home, implied_rules};
 
 /// The result of one run.
 #[derive(Default)]

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll::id::TransactionId;
 use plimsoll::key::{Key, KeyRange, Value};
-use plimsoll::protocol::{Query, Scan};
+use plimsoll::query::{Query, Scan};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{ThunkId, Transaction};
+use plimsoll_core::transaction::{ThunkId, Transaction};
 
 use super::state::Entries;
 use super::timetable::Departure;

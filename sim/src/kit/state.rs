@@ -4,13 +4,13 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use plimsoll::codec;
-use plimsoll::groups::{GroupId, GroupMap};
 use plimsoll::key::{Key, KeyRange, Value};
-use plimsoll::thunk::{Direction, Portion, View};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Versioned;
-use plimsoll_core::internal::is_expired_row;
+use plimsoll_core::codec;
+use plimsoll_core::groups::{GroupId, GroupMap};
+use plimsoll_core::thunk::{Direction, Portion, View};
+use plimsoll_engine::internal::is_expired_row;
 use serde::de::DeserializeOwned;
 
 /// Every key with its value.

@@ -1,12 +1,12 @@
 //! What clients submitted and how they were answered, with its types.
 
-use plimsoll::codec;
 use plimsoll::id::TransactionId;
 use plimsoll::thunk::Thunk;
-use plimsoll::thunk::unwrapped;
 use plimsoll::time::Timestamp;
 use plimsoll::transaction::Outcome;
 use plimsoll::transaction::ThunkId;
+use plimsoll_core::codec;
+use plimsoll_core::thunk::unwrapped;
 
 use super::seen::{Seen, Submitted};
 use crate::client::Reply;
@@ -73,7 +73,7 @@ impl<'a> Told<'a> {
             end: match self.seen.replies.get(&id) {
                 Some(Reply::Committed { at, output }) => CallEnd::Committed {
                     at: *at,
-                    output: plimsoll::client::output::<T>(&Outcome::Committed(output.clone()))
+                    output: plimsoll_engine::client::output::<T>(&Outcome::Committed(output.clone()))
                         .ok()?
                         .ok()?,
                 },

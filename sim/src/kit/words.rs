@@ -3,10 +3,10 @@
 use std::fmt::Debug;
 use std::rc::Rc;
 
-use plimsoll::codec::{Datum, decode_value};
 use plimsoll::key::{Key, Value};
-use plimsoll::table::{Definition, Table, TableKey, name_in};
 use plimsoll::time::Hlc;
+use plimsoll_core::codec::{Datum, decode_value};
+use plimsoll_core::table::{Definition, Table, TableKey, name_in};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

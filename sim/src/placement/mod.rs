@@ -9,7 +9,7 @@ pub mod trial;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use plimsoll::quorum::majority;
+use plimsoll_core::quorum::majority;
 use serde::{Deserialize, Serialize};
 
 use crate::bound::seen_ms;

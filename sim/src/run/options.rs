@@ -2,7 +2,7 @@
 //! travel beside it.
 
 use plimsoll::thunk::Registry;
-use plimsoll_core::internal::builds::set_build;
+use plimsoll_engine::internal::builds::set_build;
 use plimsoll_workload::random::Seed;
 use plimsoll_workload::{Arrivals, Distribution, FurtherWorkload, WorkloadConfig, WorkloadKind, registry_for};
 
@@ -179,8 +179,8 @@ pub(super) fn node_registry(scenario: &Scenario, has_old_records: bool) -> Regis
 
 #[cfg(test)]
 mod tests {
-    use plimsoll::thunk::Wrapped;
-    use plimsoll_core::internal::builds::{Active, Build};
+    use plimsoll_core::thunk::Wrapped;
+    use plimsoll_engine::internal::builds::{Active, Build};
 
     use super::*;
     use crate::run::world;

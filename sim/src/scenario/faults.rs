@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use plimsoll::driver::SpeculationBug;
-use plimsoll::groups::GroupBug;
-use plimsoll::protocol::Bug;
-use plimsoll_core::internal::groups::{ChainBug, LateBug};
+use plimsoll_core::groups::GroupBug;
+use plimsoll_engine::driver::SpeculationBug;
+use plimsoll_engine::internal::groups::{ChainBug, LateBug};
+use plimsoll_protocol::Bug;
 use serde::{Deserialize, Serialize};
 
 /// The faults of a run. Each probability is drawn separately for every frame.

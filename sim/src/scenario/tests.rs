@@ -81,10 +81,7 @@ fn a_setting_goes_before_the_file_and_an_unknown_one_is_refused() {
     let settings = ["faults.loss=0.2".to_owned(), "world.profile.base=lan".to_owned()];
     let scenario = Scenario::parse("test.toml", SOUND, &settings).unwrap();
     assert_eq!(scenario.faults.loss, 0.2);
-    assert_eq!(
-        scenario.world.profile.resolve(),
-        plimsoll::protocol::config::Profile::lan()
-    );
+    assert_eq!(scenario.world.profile.resolve(), plimsoll::Profile::lan());
     assert_says(
         SOUND,
         &["faults.lost=0.2"],

@@ -3,10 +3,10 @@
 mod deployment;
 mod groups;
 
-use plimsoll::driver::SpeculationBug;
-use plimsoll::groups::GroupBug;
-use plimsoll::protocol::{Bug, Placement};
-use plimsoll_core::internal::groups::{ChainBug, LateBug};
+use plimsoll_core::groups::GroupBug;
+use plimsoll_engine::driver::SpeculationBug;
+use plimsoll_engine::internal::groups::{ChainBug, LateBug};
+use plimsoll_protocol::{Bug, Placement};
 use plimsoll_workload::{Arrivals, Distribution, WorkloadKind};
 
 use super::{CrashConfig, DiskFault, Place, Problem, Scenario, WorldConfig};

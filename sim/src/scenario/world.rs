@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use plimsoll::Profile;
 use plimsoll::limits::MEMBERS_MAX;
-use plimsoll::protocol::config::Profile;
-use plimsoll::protocol::invariants::Thoroughness;
+use plimsoll_invariants::Thoroughness;
 use serde::{Deserialize, Serialize};
 
 use super::groups::GroupsConfig;

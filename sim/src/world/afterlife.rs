@@ -12,15 +12,15 @@ use std::sync::Arc;
 use plimsoll::groups::GroupMap;
 use plimsoll::id::GroupId;
 use plimsoll::key::{Direction, Key, KeyRange};
-use plimsoll::replica::{DiskState, ReplicaState, StateOptions};
-use plimsoll::store::disk::{Disk, SimulatedDisk};
-use plimsoll::store::{StoreError, Versions};
 use plimsoll::thunk::Registry;
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Versioned;
-use plimsoll_core::internal::rebuild::{
+use plimsoll_engine::internal::rebuild::{
     Division, Executable, Gathered, RebuildError, Source, Sources, Workspace, check_divisible, divide, gather,
 };
+use plimsoll_engine::replica::{DiskState, ReplicaState, StateOptions};
+use plimsoll_store::disk::{Disk, SimulatedDisk};
+use plimsoll_store::{StoreError, Versions};
 use plimsoll_workload::random::Stream;
 
 use super::consumer::{FeedCopy, Sink};

@@ -1,8 +1,8 @@
 //! The receivers of a simulated node's answers.
 
-use plimsoll::driver;
-use plimsoll::executor::Changes;
 use plimsoll::id::TransactionId;
+use plimsoll_engine::driver;
+use plimsoll_engine::executor::Changes;
 
 /// The receiver of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,16 +7,16 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use plimsoll::client::output;
-use plimsoll::driver::{Answer, Page};
 use plimsoll::key::{Key, Value};
-use plimsoll::protocol::{Refusal, Reply};
-use plimsoll::table::{FeedMark, range_of};
 use plimsoll::thunk::{Delete, Put};
 use plimsoll::time::Hlc;
-use plimsoll_core::internal::engine::Call;
-use plimsoll_core::internal::feeds::{Advance, Consumer, FeedName, GroupAdvance, GroupAdvanced, RawBatch, Step};
-use plimsoll_core::internal::{is_expired_row, plain_at};
+use plimsoll_core::table::{FeedMark, range_of};
+use plimsoll_engine::client::output;
+use plimsoll_engine::driver::{Answer, Page};
+use plimsoll_engine::internal::engine::Call;
+use plimsoll_engine::internal::feeds::{Advance, Consumer, FeedName, GroupAdvance, GroupAdvanced, RawBatch, Step};
+use plimsoll_engine::internal::{is_expired_row, plain_at};
+use plimsoll_protocol::{Refusal, Reply};
 use plimsoll_workload::random::Stream;
 
 use super::caller::Caller;

@@ -10,9 +10,9 @@ pub(crate) use release::Release;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use plimsoll::protocol::node::Standing;
 use plimsoll::thunk::Registry;
-use plimsoll_core::internal::builds::{self, Rollout};
+use plimsoll_engine::internal::builds::{self, Rollout};
+use plimsoll_protocol::node::Standing;
 use plimsoll_workload::random::Stream;
 
 use super::faults::{Fault, Trigger};

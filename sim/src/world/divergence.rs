@@ -9,14 +9,14 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use plimsoll::client::arguments;
-use plimsoll::handoff::Batch;
 use plimsoll::id::GroupId;
 use plimsoll::key::{Key, Value};
-use plimsoll::protocol::node::Standing;
 use plimsoll::thunk::{Put, Thunk};
 use plimsoll::time::Hlc;
-use plimsoll::transaction::Transaction;
+use plimsoll_core::handoff::Batch;
+use plimsoll_core::transaction::Transaction;
+use plimsoll_engine::client::arguments;
+use plimsoll_protocol::node::Standing;
 use plimsoll_workload::random::Stream;
 
 use super::faults::{Fault, Trigger};

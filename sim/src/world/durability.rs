@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use plimsoll::groups::{Layout, Route};
 use plimsoll::id::{Epoch, GroupId, NodeId, TransactionId};
-use plimsoll::protocol::LogEntry;
-use plimsoll::transaction::{Outcome, Record};
-use plimsoll_core::internal::groups::{after_decree, map_at};
+use plimsoll_core::groups::{Layout, Route};
+use plimsoll_core::transaction::{Outcome, Record};
+use plimsoll_engine::internal::groups::{after_decree, map_at};
+use plimsoll_protocol::LogEntry;
 
 /// Nodes by their places, one bit each.
 type Nodes = u128;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use plimsoll::Change;
 use plimsoll::id::NodeId;
-use plimsoll::protocol::Change;
 
 use crate::cost::us;
 use crate::scenario::{DiskFault, Scenario, SlowPart};

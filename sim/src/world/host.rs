@@ -28,16 +28,16 @@ mod worker;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use plimsoll::driver::{Gate, Write};
 use plimsoll::id::{GroupId, NodeId};
-use plimsoll::protocol::config::{Membership, NodeConfig};
-use plimsoll::protocol::invariants::Violation;
-use plimsoll::protocol::message::Message;
-use plimsoll::protocol::node::Counters;
-use plimsoll::store::versions::Flush;
 use plimsoll::time::Hlc;
-use plimsoll_core::internal::builds::carries_results;
-use plimsoll_core::internal::engine::{Call, Effect, Engine, Input};
+use plimsoll_engine::driver::{Gate, Write};
+use plimsoll_engine::internal::builds::carries_results;
+use plimsoll_engine::internal::engine::{Call, Effect, Engine, Input};
+use plimsoll_invariants::Violation;
+use plimsoll_protocol::config::{Membership, NodeConfig};
+use plimsoll_protocol::message::Message;
+use plimsoll_protocol::node::Counters;
+use plimsoll_store::versions::Flush;
 
 pub(crate) use glance::Glance;
 pub(super) use progress::is_ready;

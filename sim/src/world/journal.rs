@@ -4,11 +4,11 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use plimsoll::executor::Journal;
 use plimsoll::key::Value;
-use plimsoll::replica::Notes;
-use plimsoll::store::disk::{Crash, Disk, SimulatedDisk};
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_engine::executor::Journal;
+use plimsoll_engine::replica::Notes;
+use plimsoll_store::disk::{Crash, Disk, SimulatedDisk};
 
 const SOUND: &str = "this disk has no faults";
 /// The file with the bounds of held results.

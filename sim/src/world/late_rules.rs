@@ -7,8 +7,8 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use plimsoll::groups::{Layout, Rule};
 use plimsoll::key::{Key, KeyRange};
+use plimsoll_core::groups::{Layout, Rule};
 use plimsoll_workload::random::Stream;
 
 use super::{Phase, World};

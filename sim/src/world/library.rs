@@ -1,16 +1,16 @@
 //! The handles of the library between clients and nodes. They run its [`failover`] machine in virtual
 //! time. All clients of one node share a handle.
 //!
-//! [`failover`]: plimsoll::client::failover
+//! [`failover`]: plimsoll_engine::client::failover
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use plimsoll::client::failover::{Failure, Kind, Miss, Next, Question, Race, Reach, Router};
 use plimsoll::id::NodeId;
-use plimsoll::protocol::ReadMode;
-use plimsoll::time::Monotonic;
-use plimsoll_core::internal::client::Probing;
+use plimsoll::query::ReadMode;
+use plimsoll_core::time::Monotonic;
+use plimsoll_engine::client::failover::{Failure, Kind, Miss, Next, Question, Race, Reach, Router};
+use plimsoll_engine::internal::client::Probing;
 
 use crate::cost::us;
 use crate::port::{ClientRequest, ClientResponse, RequestBody, ResponseBody};

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use plimsoll::id::GroupId;
-use plimsoll::protocol::{LogEntry, Recovered};
-use plimsoll::store::Log;
-use plimsoll::store::segments::SegmentLog;
 use plimsoll::time::Hlc;
+use plimsoll_protocol::{LogEntry, Recovered};
+use plimsoll_store::Log;
+use plimsoll_store::segments::SegmentLog;
 
 /// The entries that a log has reported durable, and has not dropped.
 #[derive(Clone, Default)]

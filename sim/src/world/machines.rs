@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
-use plimsoll::protocol::SyncMark;
-use plimsoll_core::internal::engine::{Input, Question, Work};
+use plimsoll_engine::internal::engine::{Input, Question, Work};
+use plimsoll_protocol::SyncMark;
 use plimsoll_workload::random::{Seed, Stream};
 use plimsoll_workload::trial::Thread;
 

@@ -54,17 +54,17 @@ mod tests;
 
 use std::sync::Arc;
 
-use plimsoll::driver::Budget;
 use plimsoll::id::{Epoch, GroupId, NodeId, StorageId};
-use plimsoll::protocol::LogEntry;
-use plimsoll::protocol::config::{Membership, NodeConfig, Start};
-use plimsoll::protocol::host::first_membership;
-use plimsoll::thunk::{Level, Registry};
-use plimsoll::thunk::{Thunk as _, is_submitted_by_nodes};
 use plimsoll::time::Hlc;
-use plimsoll::transaction::Transaction;
-use plimsoll_core::internal::feeds::Advance;
-use plimsoll_core::internal::{Administer, MAINTENANCE_PREFIX};
+use plimsoll_core::thunk::{Level, Registry};
+use plimsoll_core::thunk::{Thunk as _, is_submitted_by_nodes};
+use plimsoll_core::transaction::Transaction;
+use plimsoll_engine::driver::Budget;
+use plimsoll_engine::internal::feeds::Advance;
+use plimsoll_engine::internal::{Administer, MAINTENANCE_PREFIX};
+use plimsoll_protocol::LogEntry;
+use plimsoll_protocol::config::{Membership, NodeConfig, Start};
+use plimsoll_protocol::host::first_membership;
 use plimsoll_workload::check::WatermarkSample;
 use plimsoll_workload::random::Seed;
 use xxhash_rust::xxh3::xxh3_64;

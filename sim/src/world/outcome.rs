@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll::id::{Epoch, NodeId};
 use plimsoll::key::Key;
-use plimsoll::protocol::node::Counters;
-use plimsoll::protocol::{Divergence, LogEntry};
 use plimsoll::time::Hlc;
 use plimsoll::transaction::Versioned;
+use plimsoll_protocol::node::Counters;
+use plimsoll_protocol::{Divergence, LogEntry};
 use plimsoll_workload::check::{ReplicaTrace, WatermarkSample};
 
 use super::crash::Crash;

@@ -5,20 +5,20 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use plimsoll::driver::Answer;
-use plimsoll::driver::SpeculationBug;
-use plimsoll::groups::Given;
 use plimsoll::id::{ClusterId, Epoch, GenesisId, NodeId, TransactionId};
-use plimsoll::protocol::Bug;
-use plimsoll::protocol::config::Membership;
-use plimsoll::protocol::frame::Frame;
-use plimsoll::protocol::invariants::Watcher;
-use plimsoll::protocol::message::{HostMessage, Message};
-use plimsoll::thunk::Level;
 use plimsoll::time::Hlc;
 use plimsoll::time::Timestamp;
-use plimsoll::transaction::Transaction;
-use plimsoll_core::internal::reads::Testimony;
+use plimsoll_core::groups::Given;
+use plimsoll_core::thunk::Level;
+use plimsoll_core::transaction::Transaction;
+use plimsoll_engine::driver::Answer;
+use plimsoll_engine::driver::SpeculationBug;
+use plimsoll_engine::internal::reads::Testimony;
+use plimsoll_invariants::Watcher;
+use plimsoll_protocol::Bug;
+use plimsoll_protocol::config::Membership;
+use plimsoll_protocol::frame::Frame;
+use plimsoll_protocol::message::{HostMessage, Message};
 use plimsoll_workload::random::Seed;
 
 use super::crash::Crash;
@@ -40,10 +40,10 @@ use crate::queue::{Queue, Slab};
 use crate::scenario::{Layout, Planted, Scenario, Transport};
 use crate::topology::Topology;
 #[cfg(test)]
-use plimsoll_core::internal::engine::Report;
+use plimsoll_engine::internal::engine::Report;
 
 #[cfg(test)]
-pub(super) type Distort = Box<dyn Fn(usize, &mut plimsoll::protocol::Evaluated)>;
+pub(super) type Distort = Box<dyn Fn(usize, &mut plimsoll_protocol::Evaluated)>;
 
 /// Transactions by their timestamps, shared with the owner of a world.
 pub(crate) type Noted = Rc<RefCell<BTreeMap<Timestamp, Transaction>>>;
@@ -238,7 +238,7 @@ impl Outside {
     /// Changes the result of an evaluation, if the replica at this place has a fault.
     #[cfg(test)]
     pub(super) fn distorted(&self, place: usize, mut report: Report) -> Report {
-        use plimsoll::protocol::{Input, host::News};
+        use plimsoll_protocol::{Input, host::News};
         if let (Some(distort), Report::News { news, .. }) = (&self.distort, &mut report)
             && let [(plimsoll::id::GroupId::ROOT, News::Node(Input::Evaluated(evaluated)))] = &mut news[..]
         {

@@ -3,10 +3,10 @@
 //! Each is a lie at the boundary of a node: in what the node hears, in what is evaluated for it, or
 //! in what its clients are told. The production code is the same in every run.
 
-use plimsoll::lattice::Row;
-use plimsoll::protocol::message::Message;
-use plimsoll::protocol::{Batch, ReadMode};
 use plimsoll::time::Hlc;
+use plimsoll_core::lattice::Row;
+use plimsoll_protocol::message::Message;
+use plimsoll_protocol::{Batch, ReadMode};
 
 use crate::scenario::Planted;
 

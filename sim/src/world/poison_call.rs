@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use plimsoll::id::NodeId;
-use plimsoll::protocol::Batch;
 use plimsoll::thunk::{RESERVED_PREFIX, Registry};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::Transaction;
-use plimsoll_core::internal::builds::{Build, build_of, trusts};
+use plimsoll_core::transaction::Transaction;
+use plimsoll_engine::internal::builds::{Build, build_of, trusts};
+use plimsoll_protocol::Batch;
 
 use super::World;
 use super::host::Host;

@@ -7,14 +7,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use plimsoll::protocol::{Query, ReadMode};
-use plimsoll::query::PageEnd;
-use plimsoll::time::{Hlc, Monotonic};
-use plimsoll_core::internal::client::{
+use plimsoll::query::{Query, ReadMode};
+use plimsoll_core::query::PageEnd;
+use plimsoll_core::time::{Hlc, Monotonic};
+use plimsoll_engine::internal::client::{
     Candidate, Dated, PageRequest, Paged, PartialRead, QuorumRead, Step, Verdict, Witnesses, local_mode,
     testimony_timeout,
 };
-use plimsoll_core::internal::reads::{Present, Testimony, first_expiry};
+use plimsoll_engine::internal::reads::{Present, Testimony, first_expiry};
 use plimsoll_workload::random::{Seed, Stream};
 
 use super::World;

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use plimsoll::driver::Ticket;
 use plimsoll::query::ReadMode;
-use plimsoll::transaction::Transaction;
-use plimsoll_core::internal::engine::{Call, Relayed};
+use plimsoll_core::transaction::Transaction;
+use plimsoll_engine::driver::Ticket;
+use plimsoll_engine::internal::engine::{Call, Relayed};
 
 use super::caller::Caller;
 use super::event::Event;

@@ -1,7 +1,7 @@
 //! The way of requests and answers on the side of the clients: through the library's handles and
 //! the clients' thread, where a scenario has them.
 
-use plimsoll::client::failover::Miss;
+use plimsoll_engine::client::failover::Miss;
 
 use super::World;
 use super::event::Event;

@@ -3,12 +3,12 @@
 use std::io;
 use std::sync::Arc;
 
-use plimsoll::driver::GroupStores;
 use plimsoll::id::GroupId;
-use plimsoll::replica::{DiskState, StateOptions};
-use plimsoll::store::StoreError;
-use plimsoll::store::disk::{Disk, File};
 use plimsoll::thunk::Registry;
+use plimsoll_engine::driver::GroupStores;
+use plimsoll_engine::replica::{DiskState, StateOptions};
+use plimsoll_store::StoreError;
+use plimsoll_store::disk::{Disk, File};
 
 /// The files whose names begin with a prefix.
 #[derive(Debug)]

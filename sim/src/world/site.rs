@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use plimsoll::key::{Key, Value};
-use plimsoll::time::{Hlc, Monotonic};
+use plimsoll_core::time::{Hlc, Monotonic};
 use plimsoll_workload::random::Stream;
 
 use super::host::Host;

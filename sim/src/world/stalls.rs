@@ -14,9 +14,9 @@ use std::fmt;
 use std::rc::Rc;
 
 use plimsoll::id::{GroupId, NodeId};
-use plimsoll::protocol::node::Standing;
 use plimsoll::time::Hlc;
-use plimsoll_core::internal::engine::RESIGN_PATIENCE;
+use plimsoll_engine::internal::engine::RESIGN_PATIENCE;
+use plimsoll_protocol::node::Standing;
 
 use super::excuses::Excuse;
 use super::host::{Host, is_ready};

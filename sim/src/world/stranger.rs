@@ -5,13 +5,13 @@
 //! the name of others, or replaces all coordinators by the stranger.
 
 use plimsoll::id::{NodeId, StorageId};
-use plimsoll::lattice::Row;
-use plimsoll::protocol::SyncMark;
-use plimsoll::protocol::decree::Decree;
-use plimsoll::protocol::hello::{Hello, Reception, Run};
-use plimsoll::protocol::message::{Append, Decided, Message};
-use plimsoll::time::{Hlc, Now};
-use plimsoll_core::internal::engine::Engine;
+use plimsoll_core::lattice::Row;
+use plimsoll_core::time::{Hlc, Now};
+use plimsoll_engine::internal::engine::Engine;
+use plimsoll_protocol::SyncMark;
+use plimsoll_protocol::decree::Decree;
+use plimsoll_protocol::hello::{Hello, Reception, Run};
+use plimsoll_protocol::message::{Append, Decided, Message};
 
 use super::caller::Caller;
 

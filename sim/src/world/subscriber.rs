@@ -8,15 +8,15 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use plimsoll::driver::Answer;
-use plimsoll::executor::SnapshotError;
 use plimsoll::key::{Direction, Key, KeyRange, Value};
 use plimsoll::thunk::{Delete, Evaluation, Put, QueryFn};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Abort;
-use plimsoll_core::internal::builds::Build;
-use plimsoll_core::internal::engine::Call;
-use plimsoll_core::internal::reads::{self, Due, Interest, Queried, Sieve, Subscriptions};
+use plimsoll_engine::driver::Answer;
+use plimsoll_engine::executor::SnapshotError;
+use plimsoll_engine::internal::builds::Build;
+use plimsoll_engine::internal::engine::Call;
+use plimsoll_engine::internal::reads::{self, Due, Interest, Queried, Sieve, Subscriptions};
 use plimsoll_workload::random::Stream;
 use serde::{Deserialize, Serialize};
 

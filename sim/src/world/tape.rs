@@ -8,10 +8,10 @@ use std::ops::Range;
 use std::time::Duration;
 
 use plimsoll::id::{NodeId, TransactionId};
-use plimsoll::protocol::frame::Frame;
-use plimsoll::protocol::message::Message;
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Outcome;
+use plimsoll_protocol::frame::Frame;
+use plimsoll_protocol::message::Message;
 use serde::{Serialize, Serializer};
 
 use super::durability::Durability;

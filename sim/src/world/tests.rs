@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use plimsoll::client::arguments;
 use plimsoll::id::TransactionId;
 use plimsoll::key::{Key, Value};
-use plimsoll::protocol::{Evaluated, Query, ReadMode};
 use plimsoll::thunk::{Put, Registry, Thunk};
 use plimsoll::transaction::{Outcome, ThunkId};
+use plimsoll_engine::client::arguments;
+use plimsoll_protocol::{Evaluated, Query, ReadMode};
 use plimsoll_workload::check::{monotone_watermarks, replica_agreement};
 
 use super::*;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use plimsoll::time::Hlc;
-use plimsoll_core::internal::reads::{Present, Testimony};
+use plimsoll_engine::internal::reads::{Present, Testimony};
 
 use super::World;
 use super::outcome::Rule;

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use drive::Tally;
 use plimsoll::Plimsoll;
 use plimsoll::groups::Rule;
-use plimsoll::protocol::ReadMode;
+use plimsoll::query::ReadMode;
 use plimsoll_workload::tpcc::{self as workload, drive, schema};
 use workload::Scale;
 

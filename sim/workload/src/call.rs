@@ -3,12 +3,12 @@
 //! This module also converts results: the output of a thunk, or the rows of a read, become the same
 //! steps with what was read.
 
-use plimsoll::codec;
-use plimsoll::executor::Answer;
-use plimsoll::groups::{GroupMap, GroupSet};
 use plimsoll::key::{Key, Value};
-use plimsoll::protocol::Query;
+use plimsoll::query::Query;
 use plimsoll::transaction::ThunkId;
+use plimsoll_core::codec;
+use plimsoll_core::groups::{GroupMap, GroupSet};
+use plimsoll_engine::executor::Answer;
 use serde::{Deserialize, Serialize};
 
 use crate::history::{MicroOperation, function};

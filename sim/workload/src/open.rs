@@ -6,7 +6,7 @@
 //! counters' values. A thunk that finds those rows out of step with its counter aborts as
 //! malformed, which clients report as a wrong answer.
 
-use plimsoll::client::staged::Stage;
+use plimsoll::Stage;
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::thunk::{Direction, Evaluation, Registry, RegistryError, Thunk};
 use plimsoll::transaction::{Abort, Footprint};

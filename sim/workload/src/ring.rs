@@ -9,7 +9,7 @@
 //!
 //! Such a transaction is staged. This module has its stages, and the clients run them.
 
-use plimsoll::client::staged::Stage;
+use plimsoll::Stage;
 use plimsoll::transaction::Abort;
 
 use crate::history::MicroOperation;

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use plimsoll::client::admit;
-use plimsoll::codec::encode_value;
-use plimsoll::executor::SerialExecutor;
+use plimsoll::encode_value;
 use plimsoll::id::{NodeId, TransactionId};
-use plimsoll::protocol::Batch;
-use plimsoll::store::MemoryVersions;
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Abort, Outcome, Record};
+use plimsoll_core::transaction::{Abort, Outcome, Record};
+use plimsoll_engine::client::admit;
+use plimsoll_engine::executor::SerialExecutor;
+use plimsoll_protocol::Batch;
+use plimsoll_store::MemoryVersions;
 
 use super::thunks::Transfer;
 use super::*;

@@ -4,10 +4,10 @@
 //! A few general thunks serve several workloads. Every output is a list of [`Seen`], one for each
 //! step that reads, in the order of the steps. That is exactly what a client needs for the history.
 
-use plimsoll::codec;
 use plimsoll::key::Value;
 use plimsoll::thunk::{Evaluation, Operator, Registry, RegistryError, Thunk};
 use plimsoll::transaction::{Abort, Footprint, ThunkId};
+use plimsoll_core::codec;
 use serde::{Deserialize, Serialize};
 
 use crate::history::MicroOperation;

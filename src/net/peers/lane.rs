@@ -15,15 +15,15 @@ use super::queue::{Queue, Waiting};
 use super::sections::{body_of, halves, is_marker, with_body};
 use super::way::{Arriving, Echo, is_lossy, is_said_again, overtaking};
 use super::{Gone, PeerStatus, is_chunk};
-use crate::codec::EncodeError;
-use crate::id::{ClusterId, NodeId};
 use crate::net::address::{Address, nothing_listens, plain};
 use crate::net::bounds::Bounds;
 use crate::net::close::Close;
 use crate::net::endpoint::{ConnectError, Shared};
 use crate::net::presence::Presence;
-use crate::protocol::frame::Frame;
-use crate::protocol::message::Message;
+use plimsoll_core::codec::EncodeError;
+use plimsoll_core::id::{ClusterId, NodeId};
+use plimsoll_protocol::frame::Frame;
+use plimsoll_protocol::message::Message;
 
 /// How many bytes are put together for one write, unless the first frame alone has more.
 const WRITE_BYTES: usize = 256 << 10;

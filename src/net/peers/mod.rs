@@ -33,9 +33,9 @@ use super::address::Address;
 use super::bounds::Bounds;
 use super::endpoint::{Endpoint, Shared};
 use super::name::Caller;
-use crate::id::{ClusterId, NodeId};
-use crate::protocol::message::Message;
 use lane::Lane;
+use plimsoll_core::id::{ClusterId, NodeId};
+use plimsoll_protocol::message::Message;
 
 /// Called when the process of a peer has ended.
 type Gone = Arc<dyn Fn(NodeId) + Send + Sync>;

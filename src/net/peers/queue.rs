@@ -6,8 +6,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
-use crate::codec::encoded_len;
-use crate::protocol::message::{HostMessage, Message};
+use plimsoll_core::codec::encoded_len;
+use plimsoll_protocol::message::{HostMessage, Message};
 
 /// The messages of one frame, and their approximate size in bytes.
 pub(super) struct Waiting {
@@ -120,8 +120,8 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::Epoch;
-    use crate::protocol::message::SnapshotChunk;
+    use plimsoll_core::id::Epoch;
+    use plimsoll_protocol::message::SnapshotChunk;
 
     fn chunk(bytes: usize) -> Waiting {
         let bytes = vec![0; bytes];

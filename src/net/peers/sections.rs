@@ -4,8 +4,8 @@
 //! Whatever copies or divides a frame must keep each message behind its marker. Otherwise a group's
 //! row would count as one of the root group, and raise its watermark wrongly.
 
-use crate::id::GroupId;
-use crate::protocol::message::{HostMessage, Message};
+use plimsoll_core::id::GroupId;
+use plimsoll_protocol::message::{HostMessage, Message};
 
 /// Follows a frame from message to message.
 #[derive(Default)]

@@ -15,9 +15,9 @@ use quinn::Connection;
 use tokio::time::Instant;
 
 use super::sections::{Sections, body_of, with_body};
-use crate::id::{Epoch, GroupId, NodeId};
-use crate::protocol::message::Message;
-use crate::time::Hlc;
+use plimsoll_core::id::{Epoch, GroupId, NodeId};
+use plimsoll_core::time::Hlc;
+use plimsoll_protocol::message::Message;
 
 /// Whether the protocol repeats all of this in the next frames, without being asked.
 ///
@@ -170,9 +170,9 @@ mod tests {
     use super::*;
     use std::sync::Arc;
 
-    use crate::id::TransactionId;
-    use crate::protocol::message::{Append, Fetch, HostMessage};
-    use crate::transaction::{Record, ThunkId, Transaction};
+    use plimsoll_core::id::TransactionId;
+    use plimsoll_core::transaction::{Record, ThunkId, Transaction};
+    use plimsoll_protocol::message::{Append, Fetch, HostMessage};
 
     const ONE: NodeId = NodeId::new(1);
 

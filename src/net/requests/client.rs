@@ -10,11 +10,11 @@ use quinn::{Connection, RecvStream, SendStream};
 use tokio::sync::{Notify, oneshot};
 
 use super::{Kind, Parcel, WRITE_BYTES, read_more, write_parcel};
-use crate::id::NodeId;
 use crate::net::address::plain;
 use crate::net::close::{Close, Ended};
 use crate::net::endpoint::{ConnectError, Endpoint};
 use crate::net::tended::Tended;
+use plimsoll_core::id::NodeId;
 
 /// Why a request has no answer. [`RequestError::may_have_happened`] tells the two important kinds
 /// apart.

@@ -13,13 +13,13 @@ use tokio::time::timeout;
 
 use super::outbox::Outbox;
 use super::{Kind, Malformed, Parcel, read_more};
-use crate::limits::REQUESTS_IN_TASK;
 use crate::net::close::Close;
 use crate::net::endpoint::Shared;
 use crate::net::name::Caller;
 use crate::net::places::Work;
 use crate::net::refused::Cause;
 use crate::net::service::{Batch, Handler, Service};
+use plimsoll_core::limits::REQUESTS_IN_TASK;
 
 /// Closes the outbox when serving ends, also if it is dropped where it waits.
 struct Closing(Arc<Outbox>);

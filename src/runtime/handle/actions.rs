@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use plimsoll_core::internal::actions::{
+use plimsoll_engine::internal::actions::{
     Lease, Look, Report, Setback, Step, StepOf, Survey, Task, Terms, Ticket, Worker,
 };
 use tokio::sync::watch;
@@ -18,11 +18,11 @@ use super::Compiled;
 use super::database::Plimsoll;
 use super::error::{ReadError, SubmitError, Unavailable};
 use super::shared::check_runtime;
-use crate::action::Action;
-use crate::limits::ACTIONS_AT_ONCE_MAX;
-use crate::protocol::{ReadMode, Refusal};
-use crate::time::{Hlc, Timestamp};
-use crate::transaction::ThunkId;
+use plimsoll_core::action::Action;
+use plimsoll_core::limits::ACTIONS_AT_ONCE_MAX;
+use plimsoll_core::time::{Hlc, Timestamp};
+use plimsoll_core::transaction::ThunkId;
+use plimsoll_protocol::{ReadMode, Refusal};
 
 /// The pause after a watch has failed, or before a lease in doubt is submitted again.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);

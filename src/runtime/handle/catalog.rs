@@ -4,22 +4,22 @@
 use std::sync::PoisonError;
 use std::time::Duration;
 
-use plimsoll_core::internal::{Administer, OwnTable, has_failed};
+use plimsoll_engine::internal::{Administer, OwnTable, has_failed};
 use tokio::time::sleep;
 
 use super::Compiled;
 use super::database::{Plimsoll, committed};
 use super::error::{ReadError, SubmitError};
-use crate::client::NotSubmitted;
-use crate::codec::Annexed;
-use crate::key::{Direction, Key, KeyRange};
-use crate::protocol::node::Standing;
-use crate::protocol::{Query, ReadMode, Refusal, Scan};
-use crate::schedule::FAILURES;
-use crate::table::catalog::{self, TABLES, TableState};
-use crate::table::{Definition, KeyType, name_in, range_of};
-use crate::thunk::{DeleteRanges, RESERVED_PREFIX, Refuse, Restoring, Thunk};
-use crate::transaction::{Abort, Footprint, ThunkId};
+use plimsoll_core::codec::Annexed;
+use plimsoll_core::key::{Direction, Key, KeyRange};
+use plimsoll_core::schedule::FAILURES;
+use plimsoll_core::table::catalog::{self, TABLES, TableState};
+use plimsoll_core::table::{Definition, KeyType, name_in, range_of};
+use plimsoll_core::thunk::{DeleteRanges, RESERVED_PREFIX, Refuse, Restoring, Thunk};
+use plimsoll_core::transaction::{Abort, Footprint, ThunkId};
+use plimsoll_engine::client::NotSubmitted;
+use plimsoll_protocol::node::Standing;
+use plimsoll_protocol::{Query, ReadMode, Refusal, Scan};
 
 /// How often the catalog is read while a build is awaited.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
@@ -85,7 +85,7 @@ impl Plimsoll {
     fn awaiting_table<'a>(&'a self, table: &'a str) -> Compiled<'a, Result<TableState, TableError>> {
         Box::pin(async move {
             let registry = self.registry();
-            let table = plimsoll_core::internal::index_owner(&registry, table).unwrap_or(table);
+            let table = plimsoll_engine::internal::index_owner(&registry, table).unwrap_or(table);
             let own = registry.tables().find(|own| own.name() == table);
             let mut looks = 0;
             let mut may_check = self.shared.build.get().is_some();

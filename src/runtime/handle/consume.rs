@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use plimsoll_core::internal::feeds::{
+use plimsoll_engine::internal::feeds::{
     Advance, Advanced, Consumer, Consuming, FeedName, GroupAdvance, GroupAdvanced, RawBatch, Step, lacks_group_advance,
     outline_of, read_row, table_of,
 };
@@ -15,12 +15,12 @@ use super::Compiled;
 use super::database::Plimsoll;
 use super::error::{ReadError, SubmitError};
 use super::shared::check_runtime;
-use crate::driver::Page;
-use crate::key::{Key, Value};
-use crate::protocol::ReadMode;
-use crate::query::PageEnd;
-use crate::table::{Feed, FeedMark, RowError, TableKey};
-use crate::time::{Hlc, Timestamp};
+use plimsoll_core::key::{Key, Value};
+use plimsoll_core::query::PageEnd;
+use plimsoll_core::table::{Feed, FeedMark, RowError, TableKey};
+use plimsoll_core::time::{Hlc, Timestamp};
+use plimsoll_engine::driver::Page;
+use plimsoll_protocol::ReadMode;
 
 /// While nothing changes, the pause between two looks doubles from the first to the second.
 const PAUSE_MIN: Duration = Duration::from_millis(5);

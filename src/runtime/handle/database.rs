@@ -16,25 +16,25 @@ use super::Compiled;
 use super::error::{ChangeMembersError, ReadError, ResolveError, SubmitError, Unavailable, Uncertain};
 use super::race::Running;
 use super::shared::{Network, Shared, check_runtime};
-use crate::client;
-use crate::client::failover::{Failure, Kind, Miss, Question, lacks_wrapper};
-use crate::driver::Answer;
-use crate::executor::{self, Known, SnapshotError, Status};
-use crate::id::GroupId;
-use crate::id::{Epoch, NodeId, TransactionId};
-use crate::key::{Key, KeyRange, Value};
 use crate::net;
-use crate::protocol::{Change, Refusal, Reply};
 use crate::runtime::mail::calls::{Calls, NotTaken, Testifying};
-use plimsoll_core::internal::engine::Call;
+use plimsoll_core::id::GroupId;
+use plimsoll_core::id::{Epoch, NodeId, TransactionId};
+use plimsoll_core::key::{Key, KeyRange, Value};
+use plimsoll_engine::client;
+use plimsoll_engine::client::failover::{Failure, Kind, Miss, Question, lacks_wrapper};
+use plimsoll_engine::driver::Answer;
+use plimsoll_engine::executor::{self, Known, SnapshotError, Status};
+use plimsoll_engine::internal::engine::Call;
+use plimsoll_protocol::{Change, Refusal, Reply};
 
 use crate::runtime::time::wall;
-use crate::thunk::{Registry, Resolution, Thunk};
-use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Abort, Footprint, LOG_TARGET, Outcome, Settlement, ThunkId, Transaction};
-use plimsoll_core::internal::arguments::Ignored;
-use plimsoll_core::internal::client::{is_plainly_open, output_as, wrap_unchecked};
-use plimsoll_core::internal::groups::destination;
+use plimsoll_core::thunk::ignored::Ignored;
+use plimsoll_core::thunk::{Registry, Resolution, Thunk};
+use plimsoll_core::time::{Hlc, Timestamp};
+use plimsoll_core::transaction::{Abort, Footprint, LOG_TARGET, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_engine::internal::client::{is_plainly_open, output_as, wrap_unchecked};
+use plimsoll_engine::internal::groups::destination;
 
 /// A handle on a database. A clone is another handle on the same database. When the last handle is
 /// dropped, the replicas of this process stop at once, as in a crash.

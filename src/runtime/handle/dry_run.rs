@@ -9,16 +9,16 @@ use std::sync::Arc;
 use super::Compiled;
 use super::database::Plimsoll;
 use super::error::{DryRunError, ReadError};
-use crate::client;
-use crate::client::failover::{Kind, lacks_wrapper};
-use crate::driver::{Answer, Tried};
-use crate::key::{Key, Value};
-use crate::protocol::ReadMode;
 use crate::runtime::mail::calls::{Calls, Testifying};
-use crate::thunk::Thunk;
-use crate::time::Hlc;
-use crate::transaction::{Abort, Outcome, ThunkId, Transaction};
-use plimsoll_core::internal::engine::Call;
+use plimsoll_core::key::{Key, Value};
+use plimsoll_core::thunk::Thunk;
+use plimsoll_core::time::Hlc;
+use plimsoll_core::transaction::{Abort, Outcome, ThunkId, Transaction};
+use plimsoll_engine::client;
+use plimsoll_engine::client::failover::{Kind, lacks_wrapper};
+use plimsoll_engine::driver::{Answer, Tried};
+use plimsoll_engine::internal::engine::Call;
+use plimsoll_protocol::ReadMode;
 
 /// What a transaction would have done at a snapshot. None of it was done.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,16 +5,16 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 
 use super::key_types;
-use crate::client::NotSubmitted;
-use crate::codec::{DecodeError, EncodeError};
-use crate::executor::SnapshotError;
-use crate::id::TransactionId;
-use crate::key::Key;
-use crate::limits::{LIVE_QUERIES_MAX, VERSION_RETENTION};
-use crate::protocol::{Doubt, Refusal};
-use crate::table::RowError;
-use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Abort, ThunkId};
+use plimsoll_core::codec::{DecodeError, EncodeError};
+use plimsoll_core::id::TransactionId;
+use plimsoll_core::key::Key;
+use plimsoll_core::limits::{LIVE_QUERIES_MAX, VERSION_RETENTION};
+use plimsoll_core::table::RowError;
+use plimsoll_core::time::{Hlc, Timestamp};
+use plimsoll_core::transaction::{Abort, ThunkId};
+use plimsoll_engine::client::NotSubmitted;
+use plimsoll_engine::executor::SnapshotError;
+use plimsoll_protocol::{Doubt, Refusal};
 
 /// Why no replica can be asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use plimsoll_core::internal::reads::{Interest, Poll, Subscriptions};
+use plimsoll_engine::internal::reads::{Interest, Poll, Subscriptions};
 use tokio::time::{sleep, timeout};
 
 use super::shared::Shared;
-use crate::driver::Answer;
-use crate::executor::SnapshotError;
 use crate::runtime::mail::calls::Calls;
 use crate::runtime::remote::wire::{Request, Response, Written};
-use plimsoll_core::internal::engine::Call;
+use plimsoll_engine::driver::Answer;
+use plimsoll_engine::executor::SnapshotError;
+use plimsoll_engine::internal::engine::Call;
 
 /// A replica answers about once a second, unless it is cut off or hangs.
 const PATIENCE: Duration = Duration::from_millis(3_500);

@@ -10,12 +10,12 @@ use tokio::time::timeout;
 use super::database::Plimsoll;
 use super::error::ChangeMembersError;
 use super::shared::check_runtime;
-use crate::driver::{Answer, GroupLoad};
-use crate::groups::{Layout, Route, Rule};
-use crate::id::{GroupId, NodeId};
-use crate::protocol::{Change, ChangeError, Query, Refusal};
-use crate::transaction::Transaction;
-use plimsoll_core::internal::engine::Call;
+use plimsoll_core::groups::{Layout, Route, Rule};
+use plimsoll_core::id::{GroupId, NodeId};
+use plimsoll_core::transaction::Transaction;
+use plimsoll_engine::driver::{Answer, GroupLoad};
+use plimsoll_engine::internal::engine::Call;
+use plimsoll_protocol::{Change, ChangeError, Query, Refusal};
 
 /// How long further nodes are waited for once one has answered.
 const OTHERS_WITHIN: Duration = Duration::from_secs(1);

@@ -2,17 +2,18 @@
 
 use std::time::Duration;
 
-use plimsoll_core::internal::groups::{destination, steers_ids};
+use plimsoll_engine::internal::groups::{destination, steers_ids};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::database::Plimsoll;
-use crate::id::TransactionId;
-use crate::key::Value;
+use crate::blocking;
 use crate::runtime::threads::stack::try_on_evaluation_stack;
-use crate::thunk::Thunk;
-use crate::transaction::{ThunkId, Transaction};
-use crate::{blocking, client};
+use plimsoll_core::id::TransactionId;
+use plimsoll_core::key::Value;
+use plimsoll_core::thunk::Thunk;
+use plimsoll_core::transaction::{ThunkId, Transaction};
+use plimsoll_engine::client;
 
 /// Bounds the threads that run clients' thunks up to their first key.
 static PROBES: Semaphore = Semaphore::const_new(4);

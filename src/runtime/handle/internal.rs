@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use plimsoll_core::internal::arguments::Ignored;
-use plimsoll_core::internal::figures::Figures;
-use plimsoll_core::internal::handle::Handle;
-use plimsoll_core::internal::pool::LongRun;
+use plimsoll_core::thunk::ignored::Ignored;
+use plimsoll_engine::internal::figures::Figures;
+use plimsoll_engine::internal::handle::Handle;
+use plimsoll_engine::internal::pool::LongRun;
 
 use super::database::Plimsoll;
-use crate::id::{NodeId, TransactionId};
-use crate::key::Value;
 use crate::runtime::remote::wire::{Request, Response};
-use crate::transaction::ThunkId;
+use plimsoll_core::id::{NodeId, TransactionId};
+use plimsoll_core::key::Value;
+use plimsoll_core::transaction::ThunkId;
 
 #[doc(hidden)]
 impl Handle for Plimsoll {

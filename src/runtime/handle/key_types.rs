@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock};
 
-use crate::table::{Definition, KeyType, name_in};
-use crate::transaction::Abort;
+use plimsoll_core::table::{Definition, KeyType, name_in};
+use plimsoll_core::transaction::Abort;
 
 static KNOWN: RwLock<BTreeMap<&'static str, Vec<u8>>> = RwLock::new(BTreeMap::new());
 

@@ -4,15 +4,15 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::database::Plimsoll;
-use crate::client::{self, NotSubmitted};
-use crate::driver::{Budget, Tried};
-use crate::key::KeyRange;
 use crate::net::Caller;
-use crate::protocol::{Query, Refusal};
-use crate::role::Client;
 use crate::runtime::mail::calls::{Calls, Origin};
 use crate::runtime::remote::allowed;
-use crate::transaction::{Settlement, Transaction};
+use plimsoll_core::key::KeyRange;
+use plimsoll_core::role::Client;
+use plimsoll_core::transaction::{Settlement, Transaction};
+use plimsoll_engine::client::{self, NotSubmitted};
+use plimsoll_engine::driver::{Budget, Tried};
+use plimsoll_protocol::{Query, Refusal};
 
 impl Plimsoll {
     /// Returns a handle on the same database for one client. What lies outside of the

@@ -9,8 +9,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::Shared;
 use futures_util::stream::{Stream, unfold};
-use plimsoll_core::internal::figures::add_subscribers;
-use plimsoll_core::internal::reads::{self, Due, Fingerprint, Queried, Update, query_call, query_id};
+use plimsoll_engine::internal::figures::add_subscribers;
+use plimsoll_engine::internal::reads::{self, Due, Fingerprint, Queried, Update, query_call, query_id};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
@@ -21,13 +21,13 @@ use super::query::Answered;
 use super::shared::check_runtime;
 use super::subscribed::{Run, State, Topic};
 use super::{Compiled, feed};
-use crate::driver::Budget;
-use crate::key::Value;
-use crate::limits::LIVE_QUERIES_MAX;
-use crate::protocol::{ReadMode, Refusal};
-use crate::thunk::QueryFn;
-use crate::time::Timestamp;
-use crate::transaction::Transaction;
+use plimsoll_core::key::Value;
+use plimsoll_core::limits::LIVE_QUERIES_MAX;
+use plimsoll_core::thunk::QueryFn;
+use plimsoll_core::time::Timestamp;
+use plimsoll_core::transaction::Transaction;
+use plimsoll_engine::driver::Budget;
+use plimsoll_protocol::{ReadMode, Refusal};
 
 /// The pause before a query runs again that could not run.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);

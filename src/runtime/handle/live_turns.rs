@@ -9,16 +9,16 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use plimsoll_core::internal::reads::Window;
+use plimsoll_engine::internal::reads::Window;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 use super::error::{QueryError, ReadError};
-use crate::client::failover::is_passing;
-use crate::protocol::Refusal;
-use crate::role::ClientName;
-use crate::time::Monotonic;
-use crate::transaction::ThunkId;
+use plimsoll_core::role::ClientName;
+use plimsoll_core::time::Monotonic;
+use plimsoll_core::transaction::ThunkId;
+use plimsoll_engine::client::failover::is_passing;
+use plimsoll_protocol::Refusal;
 
 /// The floor of the handle's window is that of so many lanes.
 const LANES_AT_ONCE: usize = 8;
@@ -242,7 +242,7 @@ mod tests {
 
     use futures_util::FutureExt;
     use futures_util::future::join_all;
-    use plimsoll_core::internal::reads::query_id;
+    use plimsoll_engine::internal::reads::query_id;
     use tokio::task::yield_now;
     use tokio::time::sleep;
 

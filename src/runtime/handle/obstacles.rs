@@ -3,14 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use plimsoll_core::internal::annex_at;
+use plimsoll_engine::internal::annex_at;
 
 use super::database::Plimsoll;
 use super::error::ReadError;
-use crate::key::{Direction, Key, KeyRange, Value};
-use crate::protocol::{Query, ReadMode, Scan};
-use crate::table::catalog::TableState;
-use crate::table::{Definition, name_in, range_of};
+use plimsoll_core::key::{Direction, Key, KeyRange, Value};
+use plimsoll_core::table::catalog::TableState;
+use plimsoll_core::table::{Definition, name_in, range_of};
+use plimsoll_protocol::{Query, ReadMode, Scan};
 
 const ROWS_AT_ONCE: usize = 500;
 const PROBLEMS_NAMED: usize = 3;

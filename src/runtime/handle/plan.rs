@@ -2,21 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use plimsoll_core::internal::MAINTENANCE_PREFIX;
-use plimsoll_core::internal::actions::can_run;
-use plimsoll_core::internal::builds::{self, Active, Called, Described};
+use plimsoll_engine::internal::MAINTENANCE_PREFIX;
+use plimsoll_engine::internal::actions::can_run;
+use plimsoll_engine::internal::builds::{self, Active, Called, Described};
 use serde::de::DeserializeOwned;
 
 use super::database::Plimsoll;
 use super::error::ReadError;
-use crate::action::ACTIONS;
-use crate::key::Direction;
-use crate::query::{ReadMode, Scan};
-use crate::schedule::JOBS;
-use crate::table::catalog::{IndexState, TABLES};
-use crate::table::{Definition, Table, TableKey};
-use crate::thunk::{FootprintError, RESERVED_PREFIX, Registry};
-use crate::transaction::ThunkId;
+use plimsoll_core::action::ACTIONS;
+use plimsoll_core::key::Direction;
+use plimsoll_core::query::{ReadMode, Scan};
+use plimsoll_core::schedule::JOBS;
+use plimsoll_core::table::catalog::{IndexState, TABLES};
+use plimsoll_core::table::{Definition, Table, TableKey};
+use plimsoll_core::thunk::{FootprintError, RESERVED_PREFIX, Registry};
+use plimsoll_core::transaction::ThunkId;
 
 const JOBS_AT_ONCE: usize = 1_000;
 

@@ -3,23 +3,23 @@
 
 use std::time::Duration;
 
-use plimsoll_core::internal::client::Dated;
-use plimsoll_core::internal::reads::{self, Queried, query_call, query_id};
+use plimsoll_engine::internal::client::Dated;
+use plimsoll_engine::internal::reads::{self, Queried, query_call, query_id};
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
 use super::Compiled;
 use super::database::Plimsoll;
 use super::error::{QueryError, ReadError};
-use crate::driver::LocalReader;
-use crate::key::Value;
-use crate::protocol::{ReadMode, Refusal};
 use crate::runtime::mail::calls::Testifying;
 use crate::runtime::remote::wire::unknown_query;
 use crate::runtime::threads::stack::try_on_evaluation_stack;
-use crate::thunk::QueryFn;
-use crate::time::Hlc;
-use crate::transaction::{Abort, Transaction};
+use plimsoll_core::key::Value;
+use plimsoll_core::thunk::QueryFn;
+use plimsoll_core::time::Hlc;
+use plimsoll_core::transaction::{Abort, Transaction};
+use plimsoll_engine::driver::LocalReader;
+use plimsoll_protocol::{ReadMode, Refusal};
 
 /// The pause before a query runs again whose index is being built.
 const BUILDING_PAUSE: Duration = Duration::from_millis(50);

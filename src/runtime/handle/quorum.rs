@@ -1,4 +1,4 @@
-//! Runs [quorum reads](plimsoll_core::internal::client::QuorumRead): sends what an attempt asks
+//! Runs [quorum reads](plimsoll_engine::internal::client::QuorumRead): sends what an attempt asks
 //! for, and passes the answers back to it.
 //!
 //! Replicas of this process testify through shared memory, and others while the read is under way.
@@ -8,17 +8,17 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::{Fuse, FutureExt, join_all};
-use plimsoll_core::internal::client::{Candidate, Dated, QuorumRead, Step, Verdict, covering_mode, local_mode};
-use plimsoll_core::internal::reads::{Present, Testimony, note_strict_read};
+use plimsoll_engine::internal::client::{Candidate, Dated, QuorumRead, Step, Verdict, covering_mode, local_mode};
+use plimsoll_engine::internal::reads::{Present, Testimony, note_strict_read};
 use tokio::task::yield_now;
 
 use super::error::ReadError;
 use super::shared::{Network, Shared, check_runtime};
-use crate::id::NodeId;
-use crate::protocol::ReadMode;
 use crate::runtime::mail::calls::Testifying;
 use crate::runtime::mail::inbox::ReplicaHandle;
-use crate::time::{Hlc, Monotonic};
+use plimsoll_core::id::NodeId;
+use plimsoll_core::time::{Hlc, Monotonic};
+use plimsoll_protocol::ReadMode;
 
 /// An attempt that ends when it is dropped, since its caller may go away at any time.
 struct Attempt<'a, T> {

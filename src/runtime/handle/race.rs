@@ -1,4 +1,4 @@
-//! Runs the [race](crate::client::failover) of a call: sends it where the race says, and waits for
+//! Runs the [race](plimsoll_engine::client::failover) of a call: sends it where the race says, and waits for
 //! answers and for the race's time.
 
 use std::future::{Future, pending, poll_fn};
@@ -6,19 +6,19 @@ use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use plimsoll_core::internal::client::Probing;
-use plimsoll_core::internal::engine::Call;
+use plimsoll_engine::internal::client::Probing;
+use plimsoll_engine::internal::engine::Call;
 use smallvec::SmallVec;
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep_until;
 
 use super::shared::Shared;
-use crate::client::failover::{Failure, Miss, Next, Question, Race, SUSPECT_PATIENCE};
-use crate::driver::Answer;
-use crate::id::NodeId;
-use crate::protocol::{Query, Reply};
 use crate::runtime::mail::calls::{Calls, NotTaken};
-use crate::time::Monotonic;
+use plimsoll_core::id::NodeId;
+use plimsoll_core::time::Monotonic;
+use plimsoll_engine::client::failover::{Failure, Miss, Next, Question, Race, SUSPECT_PATIENCE};
+use plimsoll_engine::driver::Answer;
+use plimsoll_protocol::{Query, Reply};
 
 /// A call listens for news of silent nodes only once it has waited this long. Most calls end
 /// sooner, and no silence is noticed sooner.
@@ -192,19 +192,19 @@ mod tests {
     use std::sync::{Arc, Mutex};
 
     use super::*;
-    use crate::client;
-    use crate::client::failover::Kind;
-    use crate::driver::{HeldBytes, Page};
-    use crate::id::{NodeId, TransactionId};
-    use crate::key::Value;
-    use crate::protocol::ReadMode;
     use crate::runtime::handle::database::Plimsoll;
     use crate::runtime::handle::shared::Elsewhere;
     use crate::runtime::mail::code::Code;
     use crate::runtime::mail::inbox::inbox;
-    use crate::thunk::{Get, Registry};
-    use crate::time::{Hlc, Timestamp};
-    use crate::transaction::{Outcome, Settlement, ThunkId};
+    use plimsoll_core::id::{NodeId, TransactionId};
+    use plimsoll_core::key::Value;
+    use plimsoll_core::thunk::{Get, Registry};
+    use plimsoll_core::time::{Hlc, Timestamp};
+    use plimsoll_core::transaction::{Outcome, Settlement, ThunkId};
+    use plimsoll_engine::client;
+    use plimsoll_engine::client::failover::Kind;
+    use plimsoll_engine::driver::{HeldBytes, Page};
+    use plimsoll_protocol::ReadMode;
 
     /// A database of two replicas. The first one takes every transaction and never answers. Returns
     /// also the ids that each replica was given.

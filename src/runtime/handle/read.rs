@@ -1,27 +1,27 @@
 //! Reads. A result that is larger than one answer comes page by page, all at one snapshot.
 //!
 //! A replica of this process is read on the caller's thread, without a message, wherever that is
-//! possible: see [`LocalReader`](crate::driver::LocalReader).
+//! possible: see [`LocalReader`](plimsoll_engine::driver::LocalReader).
 
-use plimsoll_core::internal::client::{Dated, PageCursor, PageRequest, Paged, PartialRead};
-use plimsoll_core::internal::reads::first_expiry;
+use plimsoll_engine::internal::client::{Dated, PageCursor, PageRequest, Paged, PartialRead};
+use plimsoll_engine::internal::reads::first_expiry;
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
 
 use super::Compiled;
 use super::database::{Plimsoll, Rows};
 use super::error::ReadError;
-use crate::client::failover::Kind;
-use crate::driver::{Answer, Page};
-use crate::executor;
-use crate::key::{Key, KeyRange, Value};
-use crate::limits::QUERY_PARTS_MAX;
-use crate::protocol::{Query, ReadMode, Scan};
-use crate::query::PageEnd;
 use crate::runtime::mail::calls::{Calls, Testifying};
-use crate::time::Hlc;
-use plimsoll_core::internal::cold::{self, ColdRead};
-use plimsoll_core::internal::engine::Call;
+use plimsoll_core::key::{Key, KeyRange, Value};
+use plimsoll_core::limits::QUERY_PARTS_MAX;
+use plimsoll_core::query::PageEnd;
+use plimsoll_core::time::Hlc;
+use plimsoll_engine::client::failover::Kind;
+use plimsoll_engine::driver::{Answer, Page};
+use plimsoll_engine::executor;
+use plimsoll_engine::internal::cold::{self, ColdRead};
+use plimsoll_engine::internal::engine::Call;
+use plimsoll_protocol::{Query, ReadMode, Scan};
 
 impl Plimsoll {
     /// Reads single keys and ranges at one snapshot, however much they hold: a result that is
@@ -40,7 +40,7 @@ impl Plimsoll {
     ///
     /// Nothing was read, and trying again is safe. The deadline applies to each page, and also to
     /// the question which snapshot a strict read sees. A read that takes longer than a snapshot is
-    /// kept ends with [`SnapshotError::Collected`](crate::executor::SnapshotError::Collected).
+    /// kept ends with [`SnapshotError::Collected`](plimsoll_engine::executor::SnapshotError::Collected).
     pub async fn read(&self, mode: ReadMode, query: Query) -> Result<Rows, ReadError> {
         Ok(self.read_quickly(mode, &query).await?.0)
     }
@@ -250,14 +250,14 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::driver::HeldBytes;
-    use crate::executor::SnapshotError;
-    use crate::id::NodeId;
-    use crate::protocol::{Refusal, Reply};
     use crate::runtime::handle::shared::Shared;
     use crate::runtime::mail::code::Code;
     use crate::runtime::mail::inbox::inbox;
-    use crate::thunk::Registry;
+    use plimsoll_core::id::NodeId;
+    use plimsoll_core::thunk::Registry;
+    use plimsoll_engine::driver::HeldBytes;
+    use plimsoll_engine::executor::SnapshotError;
+    use plimsoll_protocol::{Refusal, Reply};
 
     const AT: Hlc = Hlc::from_unix_millis(1_800_000_000_000);
 

@@ -6,11 +6,11 @@ use tokio::time::{sleep, timeout};
 
 use super::database::Plimsoll;
 use super::shared::check_runtime;
-use crate::driver::ReplicaStatus;
-use crate::id::NodeId;
 use crate::runtime::mail::inbox::Event;
-use crate::thunk::{RegistryError, Thunk};
-use crate::transaction::ThunkId;
+use plimsoll_core::id::NodeId;
+use plimsoll_core::thunk::{RegistryError, Thunk};
+use plimsoll_core::transaction::ThunkId;
+use plimsoll_engine::driver::ReplicaStatus;
 
 /// How often to look whether the replicas know of each other's code. A round of frames between them
 /// takes about as long.

@@ -7,12 +7,12 @@
 use super::database::Plimsoll;
 use super::error::SubmitError;
 use super::shared::check_runtime;
-use crate::executor::{Known, content_of};
-use crate::id::TransactionId;
-use crate::limits::ID_AHEAD_MAX;
+use plimsoll_core::id::TransactionId;
+use plimsoll_core::limits::ID_AHEAD_MAX;
+use plimsoll_engine::executor::{Known, content_of};
 
-use crate::time::Hlc;
-use crate::transaction::{Abort, Outcome, Settlement, Transaction};
+use plimsoll_core::time::Hlc;
+use plimsoll_core::transaction::{Abort, Outcome, Settlement, Transaction};
 
 impl Plimsoll {
     /// `replayed` is a snapshot that covers the logs, unless a poison transaction blocks them.

@@ -8,16 +8,16 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::database::Plimsoll;
-use crate::driver::{CodeStatus, Health, ReplicaStatus};
-use crate::id::NodeId;
-use crate::protocol::Reply;
 use crate::runtime::mail::calls::NotTaken;
 use crate::runtime::process::ProcessStatus;
 use crate::runtime::remote::wire::{Answered, Request, Response};
-use crate::time::Hlc;
-use plimsoll_core::internal::builds::Rollout;
-use plimsoll_core::internal::engine::Call;
-use plimsoll_core::internal::healing::HealingStatus;
+use plimsoll_core::id::NodeId;
+use plimsoll_core::time::Hlc;
+use plimsoll_engine::driver::{CodeStatus, Health, ReplicaStatus};
+use plimsoll_engine::internal::builds::Rollout;
+use plimsoll_engine::internal::engine::Call;
+use plimsoll_engine::internal::healing::HealingStatus;
+use plimsoll_protocol::Reply;
 
 /// How long a node's process may take to answer. It does so without its replica.
 const PROCESS_TIMEOUT: Duration = Duration::from_secs(1);

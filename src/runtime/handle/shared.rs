@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use plimsoll_core::internal::client::Witnesses;
-use plimsoll_core::internal::reads::Testimony;
+use plimsoll_engine::internal::client::Witnesses;
+use plimsoll_engine::internal::reads::Testimony;
 use tokio::sync::watch;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
@@ -16,19 +16,19 @@ use tokio::time::{Instant, timeout};
 use super::error::{ReadError, Unavailable};
 use super::subscribed::Subscribed;
 use super::together::{Together, strict_snapshot};
-use crate::client::failover::{Reach, Router};
-use crate::driver::{Budget, Gate, LocalReader};
-use crate::groups::{GroupId, Layout};
-use crate::id::NodeId;
 use crate::net::{Address, Endpoint};
-use crate::protocol::{ReadMode, Refusal};
 use crate::runtime::mail::calls::Calls;
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::ReplicaHandle;
 use crate::runtime::process::Process;
 use crate::runtime::remote::replica::Remote;
 use crate::runtime::time::wall;
-use crate::time::{Hlc, Monotonic, Timestamp};
+use plimsoll_core::groups::{GroupId, Layout};
+use plimsoll_core::id::NodeId;
+use plimsoll_core::time::{Hlc, Monotonic, Timestamp};
+use plimsoll_engine::client::failover::{Reach, Router};
+use plimsoll_engine::driver::{Budget, Gate, LocalReader};
+use plimsoll_protocol::{ReadMode, Refusal};
 
 /// A timer is set no further ahead than this, because an `Instant` can overflow.
 const FAR: Duration = Duration::from_secs(30 * 365 * 86_400);

@@ -9,11 +9,11 @@ use super::Compiled;
 use super::database::Plimsoll;
 use super::error::ChangeMembersError;
 use super::shared::check_runtime;
-use crate::protocol::{Query, ReadMode};
 use crate::runtime::mail::inbox::Event;
-use crate::time::Timestamp;
-use plimsoll_core::internal::actions::Worker;
-use plimsoll_core::internal::engine::{Call, RESIGN_PATIENCE};
+use plimsoll_core::time::Timestamp;
+use plimsoll_engine::internal::actions::Worker;
+use plimsoll_engine::internal::engine::{Call, RESIGN_PATIENCE};
+use plimsoll_protocol::{Query, ReadMode};
 
 /// How long it waits before that for a replica that lags behind the others of this process.
 const LAG_PATIENCE: Duration = Duration::from_secs(2);

@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use futures_util::stream::{Stream, try_unfold};
-use plimsoll_core::internal::reads::check_not_of_index;
+use plimsoll_engine::internal::reads::check_not_of_index;
 use serde::de::DeserializeOwned;
 use tokio::time::{sleep, timeout};
 
@@ -13,14 +13,14 @@ use super::database::Plimsoll;
 use super::error::ReadError;
 use super::read::Pages;
 use super::shared::check_runtime;
-use crate::client::failover::PAUSE;
-use crate::driver::LocalReader;
-use crate::executor::{Answer, Lease, SnapshotError};
-use crate::key::{Key, Value};
-use crate::protocol::{Query, ReadMode, Scan};
-use crate::table::{Cursor, Indexing, Page, RowError, Table, TableKey};
-use crate::time::Hlc;
-use crate::transaction::Versioned;
+use plimsoll_core::key::{Key, Value};
+use plimsoll_core::table::{Cursor, Indexing, Page, RowError, Table, TableKey};
+use plimsoll_core::time::Hlc;
+use plimsoll_core::transaction::Versioned;
+use plimsoll_engine::client::failover::PAUSE;
+use plimsoll_engine::driver::LocalReader;
+use plimsoll_engine::executor::{Answer, Lease, SnapshotError};
+use plimsoll_protocol::{Query, ReadMode, Scan};
 
 /// A database as it was at one moment. All reads of it are consistent with each other.
 ///

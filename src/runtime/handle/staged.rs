@@ -8,15 +8,15 @@ use tokio::time::{Instant, timeout};
 use super::database::{Committed, Plimsoll, committed};
 use super::error::{ReadError, StagedError, SubmitError, Uncertain};
 use super::shared::check_runtime;
-use crate::client::failover::{PAUSE, lacks_wrapper};
-use crate::client::staged::{self, Ask, AskId, End, Ended, Invalid, Mailbox, Stage, Staging, Told};
-use crate::codec::decode_value;
-use crate::executor::{Known, SnapshotError, content_of};
-use crate::id::TransactionId;
-use crate::key::Value;
-use crate::protocol::{Query, ReadMode, Refusal};
-use crate::thunk::{Reserve, Thunk, Wrapped};
-use crate::transaction::{Abort, Content, Footprint, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_core::codec::decode_value;
+use plimsoll_core::id::TransactionId;
+use plimsoll_core::key::Value;
+use plimsoll_core::thunk::{Reserve, Thunk, Wrapped};
+use plimsoll_core::transaction::{Abort, Content, Footprint, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_engine::client::failover::{PAUSE, lacks_wrapper};
+use plimsoll_engine::client::staged::{self, Ask, AskId, End, Ended, Invalid, Mailbox, Stage, Staging, Told};
+use plimsoll_engine::executor::{Known, SnapshotError, content_of};
+use plimsoll_protocol::{Query, ReadMode, Refusal};
 
 /// A staged transaction that took effect.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -10,12 +10,12 @@ use super::Compiled;
 use super::database::Plimsoll;
 use super::error::{Unavailable, Uncertain};
 use super::shared::check_runtime;
-use crate::driver::{Answer, CodeStatus, Health, ReplicaStatus};
-use crate::id::{Epoch, NodeId, TransactionId};
 use crate::net::Address;
-use crate::protocol::{Refusal, Reply, Trace};
 use crate::runtime::mail::calls::{Calls, NotTaken};
-use plimsoll_core::internal::engine::Call;
+use plimsoll_core::id::{Epoch, NodeId, TransactionId};
+use plimsoll_engine::driver::{Answer, CodeStatus, Health, ReplicaStatus};
+use plimsoll_engine::internal::engine::Call;
+use plimsoll_protocol::{Refusal, Reply, Trace};
 
 /// The members of a database, and where nodes are.
 #[derive(Clone, Debug, PartialEq, Eq)]

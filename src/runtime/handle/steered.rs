@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use plimsoll_core::internal::groups::Steering;
+use plimsoll_engine::internal::groups::Steering;
 
-use crate::id::TransactionId;
+use plimsoll_core::id::TransactionId;
 
 /// Most ids are used at once, and an older one only costs a dry run.
 const STEERED_MAX: usize = 4_096;

@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use futures_util::future::{BoxFuture, WeakShared};
-use plimsoll_core::internal::arguments::Ignored;
-use plimsoll_core::internal::reads::{LiveResults, Subscriptions};
+use plimsoll_core::thunk::ignored::Ignored;
+use plimsoll_engine::internal::reads::{LiveResults, Subscriptions};
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 use super::error::QueryError;
 use super::live_turns::Turns;
-use crate::key::Value;
-use crate::role::Client;
-use crate::transaction::ThunkId;
+use plimsoll_core::key::Value;
+use plimsoll_core::role::Client;
+use plimsoll_core::transaction::ThunkId;
 
 /// Subscribers share a query if all of this is equal.
 pub(super) type Topic = (ThunkId, Value, Option<Client>, Option<Arc<Ignored>>);

@@ -2,18 +2,18 @@
 
 use std::sync::PoisonError;
 
-use plimsoll_core::internal::client::Dated;
-use plimsoll_core::internal::reads::{Filling, Found, KeyScan, Walk, check_not_of_index, end_of, first_expiry};
+use plimsoll_engine::internal::client::Dated;
+use plimsoll_engine::internal::reads::{Filling, Found, KeyScan, Walk, check_not_of_index, end_of, first_expiry};
 use serde::de::DeserializeOwned;
 
 use super::Compiled;
 use super::database::Plimsoll;
 use super::error::ReadError;
-use crate::groups::Layout;
-use crate::protocol::{Query, ReadMode, Refusal, Scan};
 use crate::runtime::mail::calls::Testifying;
-use crate::table::{Cursor, Indexing, Page, RowError, Table, TableKey};
-use crate::time::Hlc;
+use plimsoll_core::groups::Layout;
+use plimsoll_core::table::{Cursor, Indexing, Page, RowError, Table, TableKey};
+use plimsoll_core::time::Hlc;
+use plimsoll_protocol::{Query, ReadMode, Refusal, Scan};
 
 /// The rows of a walk, and their snapshot.
 struct Walked<'a> {

@@ -10,11 +10,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 
-use crate::driver::Answer;
-use crate::protocol::{Query, ReadMode};
 use crate::runtime::mail::calls::Calls;
-use crate::time::Hlc;
-use plimsoll_core::internal::engine::Call;
+use plimsoll_core::time::Hlc;
+use plimsoll_engine::driver::Answer;
+use plimsoll_engine::internal::engine::Call;
+use plimsoll_protocol::{Query, ReadMode};
 
 type Awaited<T> = Shared<BoxFuture<'static, T>>;
 
@@ -59,9 +59,9 @@ pub(super) async fn strict_snapshot(replica: Calls) -> Option<Hlc> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::driver::{Gate, HeldBytes, Page};
-    use crate::executor;
-    use crate::id::NodeId;
+    use plimsoll_core::id::NodeId;
+    use plimsoll_engine::driver::{Gate, HeldBytes, Page};
+    use plimsoll_engine::executor;
 
     #[tokio::test]
     async fn reads_that_begin_before_the_replica_is_asked_share_its_answer_and_later_ones_ask_again() {

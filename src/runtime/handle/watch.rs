@@ -3,8 +3,8 @@
 //! A [`Watch`] asks, and a replica answers when there are changes. A replica sends only what was
 //! asked for, so neither side has to hold more than one answer. Evaluated changes are final and the
 //! same on every replica, so a watch may go on at any other replica. The watch holds only its
-//! place. The replica's half is in [`driver`](crate::driver), and the changes come from
-//! [`executor`](crate::executor).
+//! place. The replica's half is in [`driver`](plimsoll_engine::driver), and the changes come from
+//! [`executor`](plimsoll_engine::executor).
 
 use std::time::Duration;
 
@@ -16,16 +16,16 @@ use super::database::Plimsoll;
 use super::error::{ReadError, Unavailable, WatchError};
 use super::shared::check_runtime;
 use super::snapshot::{Entries, Snapshot};
-use crate::client::failover::{PAUSE, is_passing, keep};
-use crate::driver::Answer;
-use crate::executor::{Changes, ChangesQuery, KeyChange, Place, SnapshotError};
-use crate::key::{Key, KeyRange};
-use crate::limits::{CHANGES_MAX, VERSION_RETENTION};
-use crate::protocol::{Query, ReadMode, Refusal, Reply, Scan};
 use crate::runtime::mail::calls::{Calls, NotTaken};
-use plimsoll_core::internal::engine::Call;
+use plimsoll_core::key::{Key, KeyRange};
+use plimsoll_core::limits::{CHANGES_MAX, VERSION_RETENTION};
+use plimsoll_engine::client::failover::{PAUSE, is_passing, keep};
+use plimsoll_engine::driver::Answer;
+use plimsoll_engine::executor::{Changes, ChangesQuery, KeyChange, Place, SnapshotError};
+use plimsoll_engine::internal::engine::Call;
+use plimsoll_protocol::{Query, ReadMode, Refusal, Reply, Scan};
 
-use crate::time::{Hlc, Timestamp};
+use plimsoll_core::time::{Hlc, Timestamp};
 
 /// Changes in one batch, unless the watch sets another limit.
 const LIMIT: usize = 1_000;
@@ -52,7 +52,7 @@ const QUESTION_EVERY: Duration = Duration::from_millis(50);
 /// ```
 /// # use plimsoll::Plimsoll;
 /// # use plimsoll::key::KeyRange;
-/// # use plimsoll::protocol::{Query, ReadMode, Scan};
+/// # use plimsoll_protocol::{Query, ReadMode, Scan};
 /// # use plimsoll::thunk::Put;
 /// # use plimsoll::time::Timestamp;
 /// # #[tokio::main]
@@ -387,8 +387,8 @@ mod tests {
 
     fn at(count: u64) -> Timestamp {
         Timestamp {
-            hlc: crate::time::Hlc::from_bits(count),
-            node: crate::id::NodeId::new(1),
+            hlc: plimsoll_core::time::Hlc::from_bits(count),
+            node: plimsoll_core::id::NodeId::new(1),
         }
     }
 

@@ -9,20 +9,20 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{Permit, Receiver, Sender, UnboundedSender, channel};
 use tokio::sync::oneshot;
 
-use crate::driver::{self, Answer, ClientShare, Gate, Intent, LocalReader, NotLetIn, Page, Ticket};
-use crate::executor::Changes;
-use crate::groups::{GroupMap, GroupSet};
-use crate::id::NodeId;
 use crate::net;
 use crate::net::{AnswerBytes, Duty};
-use crate::protocol::{Query, ReadMode, Refusal, Reply};
-use crate::time::Hlc;
-use crate::time::Now;
-use crate::transaction::Transaction;
-use plimsoll_core::internal::arguments::Ignored;
-use plimsoll_core::internal::engine::{Call, Input};
-use plimsoll_core::internal::healing::{self, HealingStatus};
-use plimsoll_core::internal::reads::{Sieve, Testimony};
+use plimsoll_core::groups::{GroupMap, GroupSet};
+use plimsoll_core::id::NodeId;
+use plimsoll_core::thunk::ignored::Ignored;
+use plimsoll_core::time::Hlc;
+use plimsoll_core::time::Now;
+use plimsoll_core::transaction::Transaction;
+use plimsoll_engine::driver::{self, Answer, ClientShare, Gate, Intent, LocalReader, NotLetIn, Page, Ticket};
+use plimsoll_engine::executor::Changes;
+use plimsoll_engine::internal::engine::{Call, Input};
+use plimsoll_engine::internal::healing::{self, HealingStatus};
+use plimsoll_engine::internal::reads::{Sieve, Testimony};
+use plimsoll_protocol::{Query, ReadMode, Refusal, Reply};
 
 /// How many calls may wait until a replica takes them in.
 const CALLS_MAX: usize = 4_096;
@@ -49,7 +49,7 @@ pub(crate) enum Origin {
 pub(crate) struct Testifying {
     /// What the first node to answer has testified before it read.
     pub(crate) testimony: Arc<OnceLock<Testimony>>,
-    /// Whether the node may [omit entries](plimsoll_core::internal::reads::omit_entries).
+    /// Whether the node may [omit entries](plimsoll_engine::internal::reads::omit_entries).
     pub(crate) omits_entries: bool,
 }
 
@@ -246,7 +246,7 @@ impl Calls {
     /// Reads a page on this thread, without a call. Returns `None` where the replica must be asked,
     /// see [`LocalReader::read`].
     pub(crate) fn read_here(&self, mode: ReadMode, query: &Query) -> Option<Page> {
-        plimsoll_core::internal::cold::read_here(self.reader.get()?, mode, query)?.ok()
+        plimsoll_engine::internal::cold::read_here(self.reader.get()?, mode, query)?.ok()
     }
 
     /// Whether this is a replica of this process that serves, and has evaluated up to `bound`.

@@ -3,11 +3,11 @@
 use std::sync::{Arc, PoisonError, RwLock};
 use std::sync::{Mutex, MutexGuard};
 
-use crate::groups::Layout;
 use crate::runtime::time::uptime;
-use crate::thunk::{Registry, RegistryError, Thunk};
-use plimsoll_core::internal::builds::{Build, Rollout};
-use plimsoll_core::internal::figures::{self, Figures};
+use plimsoll_core::groups::Layout;
+use plimsoll_core::thunk::{Registry, RegistryError, Thunk};
+use plimsoll_engine::internal::builds::{Build, Rollout};
+use plimsoll_engine::internal::figures::{self, Figures};
 
 /// The registry of the replicas and handles of one database in this process.
 pub(crate) struct Code {

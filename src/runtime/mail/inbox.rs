@@ -8,15 +8,15 @@ use tokio::sync::mpsc::{OwnedPermit, Receiver, Sender, channel};
 
 use super::calls::{Caller, Calls, ReaderHere};
 use super::pool::SharedPool;
-use crate::driver::Gate;
-use crate::id::NodeId;
-use crate::protocol::message::Message;
 use crate::runtime::descriptors::Serving;
 use crate::runtime::time::ClusterClock;
-use crate::time::Hlc;
-use crate::transaction::ThunkId;
-use plimsoll_core::internal::engine::Call;
-use plimsoll_core::internal::reads::{Testimony, testimony};
+use plimsoll_core::id::NodeId;
+use plimsoll_core::time::Hlc;
+use plimsoll_core::transaction::ThunkId;
+use plimsoll_engine::driver::Gate;
+use plimsoll_engine::internal::engine::Call;
+use plimsoll_engine::internal::reads::{Testimony, testimony};
+use plimsoll_protocol::message::Message;
 
 /// How many frames may wait for a replica. Further frames are lost.
 const INBOX_MAX: usize = 65_536;

@@ -3,14 +3,14 @@
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use plimsoll_core::internal::cold::Waiter;
-use plimsoll_core::internal::engine::Question;
-use plimsoll_core::internal::pool::{LongRun, Pool, RunId, Turn};
+use plimsoll_engine::internal::cold::Waiter;
+use plimsoll_engine::internal::engine::Question;
+use plimsoll_engine::internal::pool::{LongRun, Pool, RunId, Turn};
 
 use super::calls::Caller;
 use crate::runtime::time::Clocks;
-use crate::thunk::Registry;
-use crate::time::Monotonic;
+use plimsoll_core::thunk::Registry;
+use plimsoll_core::time::Monotonic;
 
 /// After a wait for the disk no thread ends for this long, since further waits will need them.
 const SPARE_FOR: Duration = Duration::from_secs(1);

@@ -7,9 +7,9 @@ use tokio::sync::mpsc::Sender;
 use tokio::sync::mpsc::error::TrySendError;
 
 use super::inbox::Event;
-use crate::id::NodeId;
 use crate::net::Peers;
-use crate::protocol::message::Message;
+use plimsoll_core::id::NodeId;
+use plimsoll_protocol::message::Message;
 
 /// How messages reach the other nodes.
 pub(crate) trait Transport: Send + 'static {

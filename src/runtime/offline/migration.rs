@@ -10,16 +10,13 @@ use std::path::Path;
 use super::first_format::Log;
 use super::rebuild::files::failed;
 use super::swap::Swap;
-use crate::id::NodeId;
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::folders::folder_when_free;
 use crate::runtime::setup::storage::replicas_in;
-use crate::store::disk::FolderDisk;
-use crate::thunk::Registry;
-
-/// Log filters know this module by its released path.
-const LOG_TARGET: &str = "plimsoll::runtime::open::migration";
+use plimsoll_core::id::NodeId;
+use plimsoll_core::thunk::Registry;
+use plimsoll_store::disk::FolderDisk;
 
 const SWAP: Swap = Swap {
     new: "migrated.new",
@@ -101,6 +98,6 @@ fn in_place(folder: &Path, migrate: impl FnOnce(&Path) -> Result<(), OpenError>)
         }
     }
     let originals = SWAP.finish(folder, &folder_when_free(folder)?)?;
-    tracing::warn!(target: LOG_TARGET, originals = %originals.display(), "migrated a data directory of format 1; delete the originals once you have checked the data");
+    tracing::warn!(originals = %originals.display(), "migrated a data directory of format 1; delete the originals once you have checked the data");
     Ok(())
 }

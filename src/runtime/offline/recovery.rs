@@ -10,13 +10,13 @@ use std::path::Path;
 use super::rebuild::Rebuilt;
 use super::rebuild::files::failed;
 use super::swap::Swap;
-use crate::replica::Identity;
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::folders::{absolute, folder_when_free, has_replica};
 use crate::runtime::setup::storage::genesis_of;
-use crate::store::disk::Disk;
-use crate::thunk::Registry;
+use plimsoll_core::thunk::Registry;
+use plimsoll_engine::replica::Identity;
+use plimsoll_store::disk::Disk;
 
 /// The new files until the operator has confirmed them.
 const PROPOSED: &str = "recovered.proposed";

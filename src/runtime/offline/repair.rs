@@ -4,21 +4,21 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use plimsoll_core::internal::builds::Provenance;
-use plimsoll_core::internal::{Depth, lost, repair_versions};
+use plimsoll_engine::internal::builds::Provenance;
+use plimsoll_engine::internal::{Depth, lost, repair_versions};
 
 use super::migration;
-use crate::id::{GroupId, NodeId};
-use crate::protocol::LogEntry;
-use crate::replica::{DiskState, Identity, Repair, StateOptions, load_layout};
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::folders::{folder_when_free, has_replica};
 use crate::runtime::setup::inspection::Inspected;
 use crate::runtime::setup::storage::{embedding, load_genesis, lost_genesis};
-use crate::store::StoreError;
-use crate::store::disk::Disk;
-use crate::store::segments::SegmentLog;
+use plimsoll_core::id::{GroupId, NodeId};
+use plimsoll_engine::replica::{DiskState, Identity, Repair, StateOptions, load_layout};
+use plimsoll_protocol::LogEntry;
+use plimsoll_store::StoreError;
+use plimsoll_store::disk::Disk;
+use plimsoll_store::segments::SegmentLog;
 
 /// The result of repairing the folder of a replica.
 #[derive(Clone, Debug)]

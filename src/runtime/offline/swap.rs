@@ -9,7 +9,7 @@ use std::{fs, io};
 use super::rebuild::files::failed;
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::folders::folder_when_free;
-use crate::store::disk::{Disk, FolderDisk};
+use plimsoll_store::disk::{Disk, FolderDisk};
 
 /// The folders within a data directory by which its files are replaced.
 pub(super) struct Swap {

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::action::Action;
 use crate::blocking;
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::error::ReadError;
 use crate::runtime::handle::shared::{DEADLINE, Shared, check_runtime};
 use crate::runtime::mail::code::Code;
+use plimsoll_core::action::Action;
 
 use super::Opening;
 use super::tables;
@@ -26,21 +26,21 @@ use crate::runtime::threads::event_loop::EventLoop;
 use crate::runtime::threads::replica::{self, Parts};
 use crate::runtime::time::{Clocks, wall};
 
-use crate::driver::{LogWriter, Policy, ReplicaStatus, Shape, Worker};
-use crate::groups::{GroupMap, Layout, Rule};
-use crate::id::{ClusterId, Epoch, GroupId, NodeId, StorageId};
-use crate::limits::MEMBERS_MAX;
-use crate::protocol::config::{Membership, NodeConfig, Profile, Start};
-use crate::protocol::host::Restart;
-use crate::protocol::{LogEntry, Query, ReadMode};
-use crate::replica::{MemoryState, ReplicaLog, ReplicaState};
-use crate::store::{MemoryLog, StoreError};
-use crate::table::{Definition, Feed};
-use crate::thunk::{Level, QueryFn, Registry, Thunk, ThunkList};
-use crate::time::Hlc;
-use plimsoll_core::internal::engine::Engine;
-use plimsoll_core::internal::groups::implied_rules;
-use plimsoll_core::internal::healing;
+use plimsoll_core::groups::{GroupMap, Layout, Rule};
+use plimsoll_core::id::{ClusterId, Epoch, GroupId, NodeId, StorageId};
+use plimsoll_core::limits::MEMBERS_MAX;
+use plimsoll_core::table::{Definition, Feed};
+use plimsoll_core::thunk::{Level, QueryFn, Registry, Thunk, ThunkList};
+use plimsoll_core::time::Hlc;
+use plimsoll_engine::driver::{LogWriter, Policy, ReplicaStatus, Shape, Worker};
+use plimsoll_engine::internal::engine::Engine;
+use plimsoll_engine::internal::groups::implied_rules;
+use plimsoll_engine::internal::healing;
+use plimsoll_engine::replica::{MemoryState, ReplicaLog, ReplicaState};
+use plimsoll_protocol::config::{Membership, NodeConfig, Profile, Start};
+use plimsoll_protocol::host::Restart;
+use plimsoll_protocol::{LogEntry, Query, ReadMode};
+use plimsoll_store::{MemoryLog, StoreError};
 
 /// At most one frame goes from one replica to another in this time. Within a process frames cost
 /// little.

@@ -9,12 +9,7 @@ use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
 use super::Opening;
-use crate::action::Action;
-use crate::driver::Gate;
-use crate::groups::Layout;
-use crate::id::{GroupId, NodeId};
 use crate::net::{self, Address, Bounds, Credentials, Endpoint};
-use crate::protocol::{Query, ReadMode};
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::shared::{DEADLINE, Network, Shared, check_runtime};
 use crate::runtime::mail::calls::Calls;
@@ -24,8 +19,13 @@ use crate::runtime::remote::directory::Directory;
 use crate::runtime::remote::replica::{Remote, anywhere};
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::thunks::Thunks;
-use crate::table::{Definition, Feed};
-use crate::thunk::{QueryFn, Registry, Thunk, ThunkList};
+use plimsoll_core::action::Action;
+use plimsoll_core::groups::Layout;
+use plimsoll_core::id::{GroupId, NodeId};
+use plimsoll_core::table::{Definition, Feed};
+use plimsoll_core::thunk::{QueryFn, Registry, Thunk, ThunkList};
+use plimsoll_engine::driver::Gate;
+use plimsoll_protocol::{Query, ReadMode};
 
 /// How often the nodes are asked where others are.
 const ASK_EVERY: Duration = Duration::from_secs(2);

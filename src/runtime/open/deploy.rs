@@ -11,23 +11,23 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::time::{sleep, timeout};
 
 use super::takeover::{self, Former};
-use crate::driver::Answer;
-use crate::executor::{Journal, JournalCursor, WeakJournal};
-use crate::id::NodeId;
-use crate::quorum::majority;
-use crate::replica::{Deployed, unjournalled};
 use crate::runtime::mail::inbox::{Event, ReplicaHandle};
 use crate::runtime::remote::wire::{Request, Response};
 use crate::runtime::server::neighbours::Neighbours;
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::machine;
 use crate::runtime::setup::storage::{Opened, unless_full};
-use crate::store::disk::Disk;
-use crate::thunk::Registry;
-use crate::time::Hlc;
-use crate::transaction::ThunkId;
-use plimsoll_core::internal::builds::{Build, Program, Provenance, has_switched, last_leave};
-use plimsoll_core::internal::engine::Call;
+use plimsoll_core::id::NodeId;
+use plimsoll_core::quorum::majority;
+use plimsoll_core::thunk::Registry;
+use plimsoll_core::time::Hlc;
+use plimsoll_core::transaction::ThunkId;
+use plimsoll_engine::driver::Answer;
+use plimsoll_engine::executor::{Journal, JournalCursor, WeakJournal};
+use plimsoll_engine::internal::builds::{Build, Program, Provenance, has_switched, last_leave};
+use plimsoll_engine::internal::engine::Call;
+use plimsoll_engine::replica::{Deployed, unjournalled};
+use plimsoll_store::disk::Disk;
 
 /// How long a node waits for the results of the last members, once a majority has given theirs.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -7,17 +7,17 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use plimsoll_core::internal::has_failed;
+use plimsoll_engine::internal::has_failed;
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
-use crate::protocol::ReadMode;
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::obstacles::{Progress, Search};
 use crate::runtime::handle::shared::Shared;
-use crate::table::Definition;
-use crate::table::catalog::TABLES;
-use crate::thunk::Restoring;
+use plimsoll_core::table::Definition;
+use plimsoll_core::table::catalog::TABLES;
+use plimsoll_core::thunk::Restoring;
+use plimsoll_protocol::ReadMode;
 
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 /// A build may fail for a reason that no read shows, so the pauses between attempts grow to this.

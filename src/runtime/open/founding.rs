@@ -10,13 +10,13 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
-use crate::groups::Layout;
-use crate::id::NodeId;
-use crate::replica::Genesis;
 use crate::runtime::remote::wire::{Request, Response};
 use crate::runtime::server::neighbours::Neighbours;
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::storage;
+use plimsoll_core::groups::Layout;
+use plimsoll_core::id::NodeId;
+use plimsoll_engine::replica::Genesis;
 
 /// The pause before the other nodes are asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(200);

@@ -15,14 +15,8 @@ use super::founding::{Founded, Founders};
 use super::relay;
 use super::tables;
 use super::{Opening, deploy};
-use crate::action::Action;
 use crate::blocking;
-use crate::driver::{Budget, LogWriter, Policy, Shape, Worker};
-use crate::id::{ClusterId, NodeId};
 use crate::net::{self, Address, Bounds, Caller, Credentials, Endpoint};
-use crate::protocol::config::{NodeConfig, Profile, Start};
-use crate::protocol::host::Restart;
-use crate::replica::{StateOptions, load_layout, save_layout};
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::shared::{DEADLINE, Shared, check_runtime};
 use crate::runtime::mail::code::Code;
@@ -39,11 +33,17 @@ use crate::runtime::setup::{machine, storage};
 use crate::runtime::threads::event_loop::EventLoop;
 use crate::runtime::threads::replica::{self, Parts};
 use crate::runtime::time::Clocks;
-use crate::table::{Definition, Feed};
-use crate::thunk::{Level, QueryFn, Registry, Thunk, ThunkList};
-use plimsoll_core::internal::builds::{self, Build};
-use plimsoll_core::internal::engine::Engine;
-use plimsoll_core::internal::healing;
+use plimsoll_core::action::Action;
+use plimsoll_core::id::{ClusterId, NodeId};
+use plimsoll_core::table::{Definition, Feed};
+use plimsoll_core::thunk::{Level, QueryFn, Registry, Thunk, ThunkList};
+use plimsoll_engine::driver::{Budget, LogWriter, Policy, Shape, Worker};
+use plimsoll_engine::internal::builds::{self, Build};
+use plimsoll_engine::internal::engine::Engine;
+use plimsoll_engine::internal::healing;
+use plimsoll_engine::replica::{StateOptions, load_layout, save_layout};
+use plimsoll_protocol::config::{NodeConfig, Profile, Start};
+use plimsoll_protocol::host::Restart;
 
 /// How long to wait for an address that is in use. A node of this process that was shut down frees
 /// its address soon, but not at once.

@@ -4,18 +4,18 @@
 use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
-use plimsoll_core::internal::Administer;
-use plimsoll_core::internal::client::{Chore, Upkeep, failed_jobs, waking};
+use plimsoll_engine::internal::Administer;
+use plimsoll_engine::internal::client::{Chore, Upkeep, failed_jobs, waking};
 use tokio::time::{sleep, timeout};
 
 use super::failed_builds;
-use crate::protocol::ReadMode;
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::key_types;
 use crate::runtime::handle::shared::Shared;
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::machine;
-use crate::table::catalog::TABLES;
+use plimsoll_core::table::catalog::TABLES;
+use plimsoll_protocol::ReadMode;
 
 /// How long a node that opens waits to read its own copy of the catalog.
 const READ_WITHIN: Duration = Duration::from_secs(1);

@@ -5,19 +5,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use plimsoll_core::internal::builds::{Build, Program, Provenance, highest_record};
+use plimsoll_engine::internal::builds::{Build, Program, Provenance, highest_record};
 
-use crate::executor::JournalCursor;
-use crate::id::GroupId;
-use crate::limits::PAGE_BYTES_MAX;
-use crate::replica::{Deployed, skipping, unjournalled};
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::machine;
 use crate::runtime::setup::storage::{Opened, unless_full};
-use crate::store::StoreError;
-use crate::thunk::Registry;
-use crate::time::{Hlc, Timestamp};
-use crate::transaction::{ThunkId, Transaction};
+use plimsoll_core::id::GroupId;
+use plimsoll_core::limits::PAGE_BYTES_MAX;
+use plimsoll_core::thunk::Registry;
+use plimsoll_core::time::{Hlc, Timestamp};
+use plimsoll_core::transaction::{ThunkId, Transaction};
+use plimsoll_engine::executor::JournalCursor;
+use plimsoll_engine::replica::{Deployed, skipping, unjournalled};
+use plimsoll_store::StoreError;
 
 type Bounds = BTreeMap<GroupId, Hlc>;
 

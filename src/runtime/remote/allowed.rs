@@ -6,21 +6,18 @@
 //! table.
 
 use super::wire::Request;
-use crate::codec::decode_value;
-use crate::driver::{Answer, Tried};
-use crate::key::{Key, KeyRange, Value};
 use crate::net::Caller;
-use crate::protocol::{Query, ReadMode, Refusal, Reply};
-use crate::role::{Role, Scope};
 use crate::runtime::mail::calls::Calls;
-use crate::thunk::{DeleteRange, Refuse, Reservations, Reserve, Resolve, Restoring, Wrapped};
-use crate::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
-use plimsoll_core::internal::engine::Call;
-use plimsoll_core::internal::restores::{any_data, is_of_restore};
-use plimsoll_core::internal::{feeds, reads};
-
-/// Log filters know this module by its released path.
-const LOG_TARGET: &str = "plimsoll::runtime::elsewhere::allowed";
+use plimsoll_core::codec::decode_value;
+use plimsoll_core::key::{Key, KeyRange, Value};
+use plimsoll_core::role::{Role, Scope};
+use plimsoll_core::thunk::{DeleteRange, Refuse, Reservations, Reserve, Resolve, Restoring, Wrapped};
+use plimsoll_core::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_engine::driver::{Answer, Tried};
+use plimsoll_engine::internal::engine::Call;
+use plimsoll_engine::internal::restores::{any_data, is_of_restore};
+use plimsoll_engine::internal::{feeds, reads};
+use plimsoll_protocol::{Query, ReadMode, Refusal, Reply};
 
 /// The log target of administrative requests, both answered and refused.
 pub(crate) const ADMINISTRATION: &str = "plimsoll::administration";
@@ -94,7 +91,7 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
             let (role, name) = (caller.role(), caller.name());
             tracing::warn!(target: ADMINISTRATION, %role, name, ?request, %needed, "refused");
         }
-        _ => tracing::debug!(target: LOG_TARGET, %caller, %needed, "refused a request"),
+        _ => tracing::debug!(%caller, %needed, "refused a request"),
     }
     Err(Refusal::NotAllowed {
         name: caller.name(),

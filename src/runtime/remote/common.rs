@@ -6,10 +6,10 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
 use tokio::sync::Notify;
 
-use crate::groups::{Layout, Rule};
-use crate::id::{Epoch, GenesisId, GroupId, NodeId};
 use crate::runtime::mail::code::Code;
-use plimsoll_core::internal::groups::with_late_rules;
+use plimsoll_core::groups::{Layout, Rule};
+use plimsoll_core::id::{Epoch, GenesisId, GroupId, NodeId};
+use plimsoll_engine::internal::groups::with_late_rules;
 
 /// The members of a group, and their epoch.
 type Members = (Epoch, Arc<[NodeId]>);

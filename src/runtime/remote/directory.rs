@@ -7,15 +7,12 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use crate::encoding::{Decode, Encode};
+use plimsoll_core::encoding::{Decode, Encode};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::codec::{decode_plain, encode_plain};
-use crate::id::NodeId;
 use crate::net::Address;
-
-/// Log filters know this module by its released path.
-const LOG_TARGET: &str = "plimsoll::runtime::elsewhere::directory";
+use plimsoll_core::codec::{decode_plain, encode_plain};
+use plimsoll_core::id::NodeId;
 
 /// The file in a node's folder that keeps the directory over a restart.
 const NAME: &str = "directory";
@@ -104,7 +101,7 @@ impl Directory {
         };
         read(&bytes).unwrap_or_else(|why| {
             let path = path.display();
-            tracing::warn!(target: LOG_TARGET, %path, why, "ignoring the saved peer addresses and using the configured ones");
+            tracing::warn!(%path, why, "ignoring the saved peer addresses and using the configured ones");
             Self::default()
         })
     }

@@ -18,21 +18,18 @@ use super::common::Common;
 use super::directory::Directory;
 use super::typing::{Sent, Typing};
 use super::wire::{Found, Request, Response, decode, encode};
-use crate::codec::encode_plain;
-use crate::driver::{Answer, HeldBytes, ReplicaStatus, Ticket};
-use crate::id::NodeId;
-use crate::limits::{FRAME_BYTES_MAX, REQUESTS_IN_TASK};
 use crate::net::{Address, ClientConnection, ConnectError, Endpoint, RequestError};
-use crate::protocol::{Refusal, Reply};
-use plimsoll_core::internal::engine::Call;
+use plimsoll_core::codec::encode_plain;
+use plimsoll_core::id::NodeId;
+use plimsoll_core::limits::{FRAME_BYTES_MAX, REQUESTS_IN_TASK};
+use plimsoll_engine::driver::{Answer, HeldBytes, ReplicaStatus, Ticket};
+use plimsoll_engine::internal::engine::Call;
+use plimsoll_protocol::{Refusal, Reply};
 
 use crate::runtime::mail::calls::Caller;
-use crate::thunk::Registry;
-use plimsoll_core::internal::client::testimony_timeout;
-use plimsoll_core::internal::reads::Testimony;
-
-/// Log filters know this module by its released path.
-const LOG_TARGET: &str = "plimsoll::runtime::elsewhere::remote";
+use plimsoll_core::thunk::Registry;
+use plimsoll_engine::internal::client::testimony_timeout;
+use plimsoll_engine::internal::reads::Testimony;
 
 /// How many calls go to the connection at once.
 const CALLS_AT_ONCE: usize = 1_024;
@@ -204,7 +201,7 @@ impl Remote {
         let unreachable = |reason: String| NoResponse::Refused(Refusal::Unreachable { node, reason });
         match reply {
             Ok(bytes) => decode(&bytes).map_err(|error| {
-                tracing::error!(target: LOG_TARGET, %node, error, "invalid response from a node; check that the versions match");
+                tracing::error!(%node, error, "invalid response from a node; check that the versions match");
                 NoResponse::Unknown
             }),
             Err(RequestError::Overloaded { limit }) => Err(NoResponse::Refused(Refusal::Overloaded {

@@ -5,13 +5,13 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
-use plimsoll_core::internal::arguments::Ignored;
-use plimsoll_core::internal::builds::Called;
+use plimsoll_core::thunk::ignored::Ignored;
+use plimsoll_engine::internal::builds::Called;
 
 use super::wire::{Request, Response, Typed, encode};
-use crate::key::Value;
 use crate::runtime::mail::calls::{Origin, Testifying};
-use crate::thunk::Registry;
+use plimsoll_core::key::Value;
+use plimsoll_core::thunk::Registry;
 
 const SIGNED: u8 = 0;
 const NAMED: u8 = 1;
@@ -138,9 +138,9 @@ impl Typing {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::TransactionId;
-    use crate::thunk::Put;
-    use crate::transaction::ThunkId;
+    use plimsoll_core::id::TransactionId;
+    use plimsoll_core::thunk::Put;
+    use plimsoll_core::transaction::ThunkId;
 
     #[test]
     fn a_node_that_cannot_be_told_of_ignored_fields_still_gets_typed_calls() {

@@ -5,29 +5,29 @@
 
 use std::time::Duration;
 
-use crate::encoding::{Decode, Encode};
-use crate::groups::{Layout, Rule};
+use plimsoll_core::encoding::{Decode, Encode};
+use plimsoll_core::groups::{Layout, Rule};
 
 use super::directory::Directory;
-use crate::client;
-use crate::codec::{decode_plain, decode_value, encode_plain, without_annex};
-use crate::driver::{Answer, CodeStatus, GroupLoad, Health, HeldBytes, Page, ReplicaStatus, Ticket, Tried};
-use crate::executor::{Changes, ChangesQuery, JournalCursor, JournalPage, Known, SnapshotError, Status};
-use crate::id::{GenesisId, GroupId, NodeId, TransactionId};
-use crate::key::Key;
-use crate::key::Value;
-use crate::protocol::{Change, Query, ReadMode, Reply, Trace};
 use crate::runtime::process::ProcessStatus;
-use crate::thunk::{Registry, Resolve};
-use crate::time::Hlc;
-use crate::transaction::{ThunkId, Transaction};
-use plimsoll_core::internal::arguments::Ignored;
-use plimsoll_core::internal::builds::{Build, Rollout};
-use plimsoll_core::internal::engine::Call;
-use plimsoll_core::internal::figures::Figures;
-use plimsoll_core::internal::healing::HealingStatus;
-use plimsoll_core::internal::pool::LongRun;
-use plimsoll_core::internal::reads::{Poll, Testimony, remove_detail};
+use plimsoll_core::codec::{decode_plain, decode_value, encode_plain, without_annex};
+use plimsoll_core::id::{GenesisId, GroupId, NodeId, TransactionId};
+use plimsoll_core::key::Key;
+use plimsoll_core::key::Value;
+use plimsoll_core::thunk::ignored::Ignored;
+use plimsoll_core::thunk::{Registry, Resolve};
+use plimsoll_core::time::Hlc;
+use plimsoll_core::transaction::{ThunkId, Transaction};
+use plimsoll_engine::client;
+use plimsoll_engine::driver::{Answer, CodeStatus, GroupLoad, Health, HeldBytes, Page, ReplicaStatus, Ticket, Tried};
+use plimsoll_engine::executor::{Changes, ChangesQuery, JournalCursor, JournalPage, Known, SnapshotError, Status};
+use plimsoll_engine::internal::builds::{Build, Rollout};
+use plimsoll_engine::internal::engine::Call;
+use plimsoll_engine::internal::figures::Figures;
+use plimsoll_engine::internal::healing::HealingStatus;
+use plimsoll_engine::internal::pool::LongRun;
+use plimsoll_engine::internal::reads::{Poll, Testimony, remove_detail};
+use plimsoll_protocol::{Change, Query, ReadMode, Reply, Trace};
 
 /// A request to a node. A release that does not know a variant answers that it is malformed, so
 /// new ones are added at the end.
@@ -97,11 +97,11 @@ pub(crate) enum Request {
     /// Asks for the calls and times of the program's functions.
     Figures,
     /// An attempt at a quorum read: the node testifies, and reads in its
-    /// [mode for that](plimsoll_core::internal::client::testified_mode).
+    /// [mode for that](plimsoll_engine::internal::client::testified_mode).
     Testified {
         /// An encoded read or dry run. As a `Request` it could be nested without end.
         read: Value,
-        /// Whether the node may [omit entries](plimsoll_core::internal::reads::omit_entries).
+        /// Whether the node may [omit entries](plimsoll_engine::internal::reads::omit_entries).
         omits_entries: bool,
     },
     /// Asks which rules the map of the groups has got since its first layout.

@@ -6,14 +6,11 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::driver::{Distant, ReplicaStatus};
-use crate::id::NodeId;
 use crate::net::{Address, Endpoint};
-use crate::protocol::Placement;
 use crate::runtime::remote::replica::Remote;
-
-/// Log filters know this module by its released path.
-const LOG_TARGET: &str = "plimsoll::runtime::open::distance";
+use plimsoll_core::id::NodeId;
+use plimsoll_engine::driver::{Distant, ReplicaStatus};
+use plimsoll_protocol::Placement;
 
 /// How long another node may take to report its status.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -53,7 +50,7 @@ impl Distances {
             all.extend(timeout(PATIENCE, remote.status()).await.ok().flatten());
         }
         if let Some(distant) = Distant::among(&all).iter().find(|distant| distant.node == own) {
-            tracing::warn!(target: LOG_TARGET, node = %own, %epoch, "this node is a coordinator, but {distant}; choose others with `plimsoll member coordinators`");
+            tracing::warn!(node = %own, %epoch, "this node is a coordinator, but {distant}; choose others with `plimsoll member coordinators`");
         }
     }
 }

@@ -11,8 +11,6 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep};
 
 use super::distance::Distances;
-use crate::driver::Answer;
-use crate::id::NodeId;
 use crate::net::{Address, Endpoint, Peers};
 use crate::runtime::handle::shared::Network;
 use crate::runtime::mail::calls::Calls;
@@ -23,10 +21,9 @@ use crate::runtime::remote::replica::Remote;
 use crate::runtime::remote::wire::{Request, Response};
 use crate::runtime::threads::event_loop::EventLoop;
 use crate::runtime::time::wall;
-use plimsoll_core::internal::engine::Call;
-
-/// Log filters know this module by its released path.
-const LOG_TARGET: &str = "plimsoll::runtime::open::neighbours";
+use plimsoll_core::id::NodeId;
+use plimsoll_engine::driver::Answer;
+use plimsoll_engine::internal::engine::Call;
 
 /// How often a node tells each of the others where it is, and asks where others are.
 const TELL_EVERY: Duration = Duration::from_secs(4);
@@ -169,7 +166,7 @@ impl Neighbours {
         }
         for (node, address) in changed {
             if node != self.own {
-                tracing::info!(target: LOG_TARGET, %node, %address, "learned a node's address");
+                tracing::info!(%node, %address, "learned a node's address");
                 self.peers.set_address(node, address);
             }
         }
@@ -179,7 +176,7 @@ impl Neighbours {
     fn save(&self, directory: &Directory) {
         if let Err(error) = directory.save(&self.folder) {
             let folder = self.folder.display();
-            tracing::warn!(target: LOG_TARGET, %folder, %error, "cannot save the peer addresses, so they will be forgotten at a restart");
+            tracing::warn!(%folder, %error, "cannot save the peer addresses, so they will be forgotten at a restart");
         }
     }
 
@@ -250,7 +247,7 @@ impl Neighbours {
             if is_due && validity.days_left() < WARN_DAYS {
                 last_warning = Some(Instant::now());
                 let (ends, days_left) = (validity.last_day(), validity.days_left());
-                tracing::warn!(target: LOG_TARGET, node = %own, %ends, days_left, "this node's certificate expires soon, and peers will then reject it; renew it with `plimsoll certs \
+                tracing::warn!(node = %own, %ends, days_left, "this node's certificate expires soon, and peers will then reject it; renew it with `plimsoll certs \
                     renew`");
             }
             sleep(TELL_EVERY).await;

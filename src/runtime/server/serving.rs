@@ -3,18 +3,18 @@
 use std::sync::{Arc, Once, OnceLock};
 
 use super::neighbours::Neighbours;
-use crate::driver::{Answer, Budget};
-use crate::executor::{Journal, JournalCursor, JournalPage, WeakJournal};
-use crate::id::NodeId;
-use crate::key::Value;
 use crate::net::Caller;
-use crate::replica::Genesis;
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::ReplicaHandle;
 use crate::runtime::process::Process;
 use crate::runtime::time::Clocks;
-use crate::time::Hlc;
-use plimsoll_core::internal::engine::Call;
+use plimsoll_core::id::NodeId;
+use plimsoll_core::key::Value;
+use plimsoll_core::time::Hlc;
+use plimsoll_engine::driver::{Answer, Budget};
+use plimsoll_engine::executor::{Journal, JournalCursor, JournalPage, WeakJournal};
+use plimsoll_engine::internal::engine::Call;
+use plimsoll_engine::replica::Genesis;
 
 /// About how many bytes of journalled results go into one answer.
 const RESULTS_BYTES: usize = 1 << 20;

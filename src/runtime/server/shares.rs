@@ -8,19 +8,19 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep_until, timeout};
 
-use crate::driver::{Answer, ClientShare, Intent, NotLetIn, Ticket};
-use crate::executor::{Known, content_of};
-use crate::id::TransactionId;
-use crate::key::Value;
 use crate::net::Caller;
-use crate::protocol::Refusal;
 use crate::runtime::mail::calls::Calls;
 use crate::runtime::time::Clocks;
-use crate::thunk::Registry;
-use crate::time::Timestamp;
-use crate::transaction::{Content, Settlement, ThunkId};
-use plimsoll_core::internal::builds::Called;
-use plimsoll_core::internal::engine::Call;
+use plimsoll_core::id::TransactionId;
+use plimsoll_core::key::Value;
+use plimsoll_core::thunk::Registry;
+use plimsoll_core::time::Timestamp;
+use plimsoll_core::transaction::{Content, Settlement, ThunkId};
+use plimsoll_engine::driver::{Answer, ClientShare, Intent, NotLetIn, Ticket};
+use plimsoll_engine::executor::{Known, content_of};
+use plimsoll_engine::internal::builds::Called;
+use plimsoll_engine::internal::engine::Call;
+use plimsoll_protocol::Refusal;
 
 /// How long a transaction waits for admission. After that it is refused: so its caller knows that
 /// nothing has happened, and may ask another node.
@@ -167,12 +167,12 @@ async fn end_elsewhere(calls: &Calls, id: TransactionId, content: [Option<Conten
 mod tests {
     use super::*;
     use crate::runtime::mail::inbox::inbox;
-    use crate::thunk::Put;
+    use plimsoll_core::thunk::Put;
 
     #[tokio::test]
     async fn a_burst_of_a_new_thunk_is_let_in_together_once_its_cost_is_known() {
         let client = Arc::<Client>::default();
-        let (replica, mut inbox) = inbox(crate::id::NodeId::new(1), 100);
+        let (replica, mut inbox) = inbox(plimsoll_core::id::NodeId::new(1), 100);
         let calls = replica.calls.of_client(Arc::clone(&client.share));
         let clocks = Clocks::start();
         let enter = |number| {

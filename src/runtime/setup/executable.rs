@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
 
-use plimsoll_core::internal::builds;
+use plimsoll_engine::internal::builds;
 use ring::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 
 /// A piece stays in the processor's cache between reading and hashing.

@@ -3,14 +3,14 @@
 use std::io;
 use std::path::PathBuf;
 
-use crate::groups::GroupsError;
-use crate::id::NodeId;
 use crate::net;
-use crate::protocol::config::InvalidProfile;
 use crate::runtime::handle::error::{ReadError, Unavailable};
-use crate::store::StoreError;
-use crate::thunk::RegistryError;
-use crate::transaction::ThunkId;
+use plimsoll_core::groups::GroupsError;
+use plimsoll_core::id::NodeId;
+use plimsoll_core::thunk::RegistryError;
+use plimsoll_core::transaction::ThunkId;
+use plimsoll_protocol::config::InvalidProfile;
+use plimsoll_store::StoreError;
 
 /// Why a database was not opened. Nothing runs, and existing data is as it was.
 #[derive(Debug, thiserror::Error)]

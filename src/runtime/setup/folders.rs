@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use plimsoll_core::internal::cold::{DiskClock, is_out_of_descriptors, patient};
+use plimsoll_engine::internal::cold::{DiskClock, is_out_of_descriptors, patient};
 
-use crate::replica::Seed;
 use crate::runtime::descriptors;
 use crate::runtime::time::Clocks;
-use crate::store::StoreError;
-use crate::store::disk::{Disk, FolderDisk};
-use crate::time::Monotonic;
+use plimsoll_core::time::Monotonic;
+use plimsoll_engine::replica::Seed;
+use plimsoll_store::StoreError;
+use plimsoll_store::disk::{Disk, FolderDisk};
 
 /// How long the threads of a store may need to end after its last use.
 const CLOSING: Duration = Duration::from_secs(2);

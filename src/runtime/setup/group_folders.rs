@@ -7,17 +7,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::folders::{disk_when_free, has_replica};
-use crate::driver::GroupStores;
-use crate::groups::{GroupSet, Layout};
-use crate::id::{GroupId, NodeId};
-use crate::protocol::Recovered;
-use crate::replica::{DiskState, Partition, StateOptions};
 use crate::runtime::descriptors;
-use crate::store::StoreError;
-use crate::store::disk::Disk;
-use crate::thunk::Registry;
-use plimsoll_core::internal::cold::is_out_of_descriptors;
-use plimsoll_core::internal::groups::resize_cache;
+use plimsoll_core::groups::{GroupSet, Layout};
+use plimsoll_core::id::{GroupId, NodeId};
+use plimsoll_core::thunk::Registry;
+use plimsoll_engine::driver::GroupStores;
+use plimsoll_engine::internal::cold::is_out_of_descriptors;
+use plimsoll_engine::internal::groups::resize_cache;
+use plimsoll_engine::replica::{DiskState, Partition, StateOptions};
+use plimsoll_protocol::Recovered;
+use plimsoll_store::StoreError;
+use plimsoll_store::disk::Disk;
 
 /// The open folders, by group.
 pub(crate) type GroupDisks = BTreeMap<GroupId, Arc<dyn Disk>>;

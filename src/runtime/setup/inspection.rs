@@ -3,14 +3,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use plimsoll_core::internal::healing::Opening;
-use plimsoll_core::internal::{Depth, Inspection, missing};
+use plimsoll_engine::internal::healing::Opening;
+use plimsoll_engine::internal::{Depth, Inspection, missing};
 
 use super::group_folders::{self, GroupDisks, group_folder};
-use crate::id::{GroupId, NodeId};
-use crate::replica::{Partition, load_layout};
-use crate::store::StoreError;
-use crate::store::disk::Disk;
+use plimsoll_core::id::{GroupId, NodeId};
+use plimsoll_engine::replica::{Partition, load_layout};
+use plimsoll_store::StoreError;
+use plimsoll_store::disk::Disk;
 
 /// A replica whose identity and log are sound, and whose directories are all there.
 pub(crate) struct Inspected {

@@ -10,14 +10,11 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::executable::hash_file;
 use super::failure::OpenError;
 use super::library;
-use crate::driver::Budget;
-use crate::limits::MEMORY_BYTES_MIN;
-use crate::replica::StateOptions;
-use plimsoll_core::internal::builds;
-use plimsoll_core::internal::cold::is_out_of_descriptors;
-
-/// Log filters know this module by its released path.
-const LOG_TARGET: &str = "plimsoll::runtime::open::machine";
+use plimsoll_core::limits::MEMORY_BYTES_MIN;
+use plimsoll_engine::driver::Budget;
+use plimsoll_engine::internal::builds;
+use plimsoll_engine::internal::cold::is_out_of_descriptors;
+use plimsoll_engine::replica::StateOptions;
 
 /// The budget where the machine does not report its memory.
 const UNKNOWN_BYTES: usize = 2 << 30;
@@ -63,7 +60,7 @@ pub(crate) fn program() -> u64 {
         // A shortage passes, and a database that is opened after it must get the real hash.
         Err(error) if is_out_of_descriptors(&error) => return build(),
         Err(error) => {
-            tracing::warn!(target: LOG_TARGET, %error, "cannot read the executable, so this node may count as a build of its own; name the build");
+            tracing::warn!(%error, "cannot read the executable, so this node may count as a build of its own; name the build");
             build()
         }
     };
@@ -76,7 +73,6 @@ fn with_library(hash: u64, library: Option<&io::Result<File>>, add: impl Fn(&Fil
     /// Code that cannot be read must not pass for that of any other process.
     static UNREADABLE: LazyLock<u64> = LazyLock::new(|| {
         tracing::warn!(
-            target: LOG_TARGET,
             "cannot read the shared library that holds the program, so this process counts as a build of its own, unless the build is named"
         );
         xxh3_64(uuid::Uuid::new_v4().as_bytes())

@@ -7,29 +7,26 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 
-use plimsoll_core::internal::groups::{load_groups, save_groups};
-use plimsoll_core::internal::healing::Opening;
+use plimsoll_engine::internal::groups::{load_groups, save_groups};
+use plimsoll_engine::internal::healing::Opening;
 
 use super::failure::OpenError;
 use super::folders::{disk_when_free, folder_when_free, has_replica};
 use super::group_folders::{self, GroupDisks};
 use super::inspection::check_starts;
 use super::machine;
-use crate::groups::{GroupMap, Layout, Rule};
-use crate::id::{ClusterId, GroupId, NodeId, StorageId};
-use crate::protocol::config::MembershipError;
-use crate::protocol::{LogEntry, Recovered};
-use crate::replica::{
+use plimsoll_core::groups::{GroupMap, Layout, Rule};
+use plimsoll_core::id::{ClusterId, GroupId, NodeId, StorageId};
+use plimsoll_core::thunk::{Level, Registry};
+use plimsoll_core::time::Hlc;
+use plimsoll_engine::replica::{
     DiskState, Genesis, Identity, Notes, Partition, ReplicaLog, ReplicaState, Seed, StateOptions, save_layout,
 };
-use crate::store::StoreError;
-use crate::store::disk::Disk;
-use crate::store::segments::{SegmentLog, SegmentOptions};
-use crate::thunk::{Level, Registry};
-use crate::time::Hlc;
-
-/// Log filters know this module by its released path.
-const LOG_TARGET: &str = "plimsoll::runtime::open::storage";
+use plimsoll_protocol::config::MembershipError;
+use plimsoll_protocol::{LogEntry, Recovered};
+use plimsoll_store::StoreError;
+use plimsoll_store::disk::Disk;
+use plimsoll_store::segments::{SegmentLog, SegmentOptions};
 
 /// A part of a log with this many bytes of records is dropped as a whole.
 pub(crate) const RUN_BYTES: usize = 1 << 20;
@@ -73,7 +70,7 @@ impl Opened {
 
     /// Keeps the release before from opening the folder. On a full disk the next start does it.
     pub(crate) fn raise_level(&self, level: Level) -> Result<(), StoreError> {
-        unless_full(plimsoll_core::internal::raise_level(&*self.disk, level))
+        unless_full(plimsoll_engine::internal::raise_level(&*self.disk, level))
     }
 }
 
@@ -354,7 +351,7 @@ fn open_log(disk: &Arc<dyn Disk>, opening: &Opening, identity: &Identity) -> Res
         (LOG_OPTIONS, RUN_BYTES),
         &mut |entries, of| {
             if entries.is_multiple_of(PROGRESS_ENTRIES) {
-                tracing::info!(target: LOG_TARGET, %node, entries, of, "replaying the log");
+                tracing::info!(%node, entries, of, "replaying the log");
             }
         },
     )

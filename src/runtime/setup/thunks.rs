@@ -2,12 +2,12 @@
 
 use std::sync::LazyLock;
 
-use plimsoll_core::internal::are_draws_unchanged;
+use plimsoll_engine::internal::are_draws_unchanged;
 
 use super::failure::OpenError;
-use crate::action::Action;
-use crate::table::{Definition, Feed};
-use crate::thunk::{QueryFn, Registry, RegistryError, Thunk, ThunkList};
+use plimsoll_core::action::Action;
+use plimsoll_core::table::{Definition, Feed};
+use plimsoll_core::thunk::{QueryFn, Registry, RegistryError, Thunk, ThunkList};
 
 /// The thunks, or why one of them cannot be registered. Opening a database with them returns that
 /// error.

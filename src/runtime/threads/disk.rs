@@ -4,17 +4,17 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use plimsoll_core::internal::cold::{DiskJob, use_disk_threads};
-use plimsoll_core::internal::engine::{Input, Question, RunReader};
+use plimsoll_engine::internal::cold::{DiskJob, use_disk_threads};
+use plimsoll_engine::internal::engine::{Input, Question, RunReader};
 
 use super::event_loop::thread_of;
 use super::stack::{Purpose, StackPermit, check_address_space, evaluating};
 use super::worker::{AskCold, Outlets, loud};
 use crate::blocking::Threads;
-use crate::driver::{Reader, Worker};
-use crate::id::NodeId;
-use crate::replica::ReplicaState;
 use crate::runtime::mail::calls::Caller;
+use plimsoll_core::id::NodeId;
+use plimsoll_engine::driver::{Reader, Worker};
+use plimsoll_engine::replica::ReplicaState;
 
 /// About as many reads as a cloud disk serves at once.
 const THREADS_MAX: usize = 64;

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use crate::blocking::Threads;
-use crate::id::NodeId;
+use plimsoll_core::id::NodeId;
 
 /// How long the loop goes on after its end, so that connections can say that they are closed.
 const LINGER: Duration = Duration::from_millis(2);

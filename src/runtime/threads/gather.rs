@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::time::Monotonic;
+use plimsoll_core::time::Monotonic;
 
 /// How often the machine is asked. It counts its idle time in hundredths of a second.
 const JUDGED_EVERY: Duration = Duration::from_millis(100);

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::time::Monotonic;
+use plimsoll_core::time::Monotonic;
 
 /// How often the load is judged. Transactions come in bursts, because clients send the next ones
 /// when they get answers.

@@ -9,13 +9,13 @@ use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::load::Load;
-use crate::driver::{Gate, LogWriter, MayBeFull, Synced, Write};
-use crate::protocol::LogEntry;
 use crate::runtime::mail::calls::Caller;
 use crate::runtime::time::{Clocks, Threads, processor_time};
-use crate::store::Log;
-use crate::time::Monotonic;
-use plimsoll_core::internal::engine::Input;
+use plimsoll_core::time::Monotonic;
+use plimsoll_engine::driver::{Gate, LogWriter, MayBeFull, Synced, Write};
+use plimsoll_engine::internal::engine::Input;
+use plimsoll_protocol::LogEntry;
+use plimsoll_store::Log;
 
 /// The pause before a full disk is tried again.
 const FULL_PAUSE: Duration = Duration::from_millis(100);

@@ -4,17 +4,17 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use plimsoll_core::internal::cold::tell_of_waits;
-use plimsoll_core::internal::engine::{Input, Question, RunReader};
-use plimsoll_core::internal::pool::Turn;
+use plimsoll_engine::internal::cold::tell_of_waits;
+use plimsoll_engine::internal::engine::{Input, Question, RunReader};
+use plimsoll_engine::internal::pool::Turn;
 
 use super::event_loop::thread_of;
 use super::stack::{Purpose, StackPermit, evaluating};
 use super::worker::{Outlets, loud};
-use crate::driver::Reader;
-use crate::replica::ReplicaState;
 use crate::runtime::mail::calls::Caller;
 use crate::runtime::mail::pool::{Job, Seat};
+use plimsoll_engine::driver::Reader;
+use plimsoll_engine::replica::ReplicaState;
 
 /// Starts a thread, which starts further ones as they are needed. Only those need a permit.
 pub(super) fn start<S: ReplicaState + 'static>(

@@ -16,17 +16,17 @@ use super::ticker::Ticker;
 use super::turns::{Inlets, Replica};
 use super::worker::{self, Order, Outlets, loud};
 use super::{log, pool};
-use crate::driver::{LocalReader, LogWriter, MayBeFull, Reader, Worker};
-use crate::protocol::LogEntry;
-use crate::replica::ReplicaState;
 use crate::runtime::mail::calls::{Caller, Relay};
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::Inbox;
 use crate::runtime::mail::transport::Transport;
 use crate::runtime::time::Clocks;
-use crate::store::Log;
-use crate::store::versions::Flush;
-use plimsoll_core::internal::engine::{Engine, Input, Work};
+use plimsoll_engine::driver::{LocalReader, LogWriter, MayBeFull, Reader, Worker};
+use plimsoll_engine::internal::engine::{Engine, Input, Work};
+use plimsoll_engine::replica::ReplicaState;
+use plimsoll_protocol::LogEntry;
+use plimsoll_store::Log;
+use plimsoll_store::versions::Flush;
 
 /// How long a thread that runs thunks may take to end. Every thunk within the allowed cost ends
 /// sooner.

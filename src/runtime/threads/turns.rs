@@ -17,17 +17,17 @@ use super::event_loop::EventLoop;
 use super::gather::Gathering;
 use super::ticker::Ticker;
 use super::worker::{Asked, Order};
-use crate::driver::{Gate, Pipeline, Write};
 use crate::runtime::mail::calls::{Caller, ReaderHere, Relay, turn_away};
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::Event;
 use crate::runtime::mail::pool::SharedPool;
 use crate::runtime::mail::transport::Transport;
 use crate::runtime::time::{Clocks, ClusterClock, idle_time};
-use crate::store::versions::Flush;
-use crate::time::{Hlc, Monotonic};
-use plimsoll_core::internal::engine::{Call, Effect, Engine, Input, Question, Work};
-use plimsoll_core::internal::reads::answer_at_once;
+use plimsoll_core::time::{Hlc, Monotonic};
+use plimsoll_engine::driver::{Gate, Pipeline, Write};
+use plimsoll_engine::internal::engine::{Call, Effect, Engine, Input, Question, Work};
+use plimsoll_engine::internal::reads::answer_at_once;
+use plimsoll_store::versions::Flush;
 
 /// A worker that stays at one record for this long is not asked for the last flush.
 const STUCK: Duration = Duration::from_secs(1);

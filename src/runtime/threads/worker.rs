@@ -8,12 +8,12 @@ use std::sync::mpsc::{Receiver, Sender};
 
 use tokio::sync::mpsc::UnboundedSender;
 
-use crate::driver::{Dump, Reader, Worker};
-use crate::id::NodeId;
-use crate::replica::ReplicaState;
 use crate::runtime::mail::calls::Caller;
 use crate::runtime::time::{Threads, processor_time};
-use plimsoll_core::internal::engine::{Done, Input, Question, RunReader, RunWorker, Work};
+use plimsoll_core::id::NodeId;
+use plimsoll_engine::driver::{Dump, Reader, Worker};
+use plimsoll_engine::internal::engine::{Done, Input, Question, RunReader, RunWorker, Work};
+use plimsoll_engine::replica::ReplicaState;
 
 /// How many bytes of a dump go into the program's log if the replica has no folder.
 const LOGGED_BYTES_MAX: usize = 16 << 10;

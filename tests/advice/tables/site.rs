@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use plimsoll::codec::without_annex;
 use plimsoll::prelude::*;
-use plimsoll::table::range_of;
+use plimsoll_core::codec::without_annex;
+use plimsoll_core::table::range_of;
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
@@ -40,7 +40,7 @@ fn rows_of<'a>(rows: &'a Stepped, table: &str) -> Vec<(&'a Key, &'a Value)> {
 
 impl Site {
     async fn holding(mut rows: Stepped, groups: Option<u32>) -> Self {
-        rows.level = plimsoll::thunk::Level::CURRENT.number();
+        rows.level = plimsoll_core::thunk::Level::CURRENT.number();
         let Some(groups) = groups else {
             return Self::Memory(rows);
         };

@@ -11,10 +11,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use plimsoll::Plimsoll;
-use plimsoll::client::staged::Stage;
-use plimsoll::codec::decode_value;
+use plimsoll::Stage;
+use plimsoll::decode_value;
 use plimsoll::key::Key;
-use plimsoll::protocol::{ReadMode, Scan};
+use plimsoll::query::{ReadMode, Scan};
 use plimsoll::runtime::{Builder, ReadFailed};
 use plimsoll::table::{Number, Table};
 use plimsoll::thunk::{Evaluation, Put, Thunk};

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use plimsoll::client::staged::{Stage, Staging};
+use plimsoll::{Stage, Staging};
 use plimsoll::prelude::*;
 use plimsoll::table::IndexedTable;
 use serde::{Deserialize, Serialize};

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
-use plimsoll::client::staged::Stage;
+use plimsoll::Stage;
 use plimsoll::net::{Credentials, CredentialsFiles};
 use plimsoll::prelude::*;
 use plimsoll::table::IndexedTable;

@@ -5,10 +5,10 @@
 
 mod first;
 
-use plimsoll::codec;
-use plimsoll::executor::Chunk;
+use plimsoll_core::codec;
+use plimsoll_engine::executor::Chunk;
 use plimsoll::id::{Epoch, NodeId};
-use plimsoll::protocol::{LogEntry, Recovered, SyncMark};
+use plimsoll_protocol::{LogEntry, Recovered, SyncMark};
 use plimsoll::time::Hlc;
 
 fn entries() -> Vec<Vec<u8>> {

@@ -5,8 +5,8 @@
 
 mod first;
 
-use plimsoll::codec::{Header, Kind};
-use plimsoll::protocol::frame::Frame;
+use plimsoll_core::codec::{Header, Kind};
+use plimsoll_protocol::frame::Frame;
 
 libfuzzer_sys::fuzz_target!(init: first::put("decode_frame", [first::golden_frame()]), |bytes: &[u8]| {
     for kind in [Kind::Frame, Kind::LogEntry, Kind::SnapshotChunk] {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use plimsoll::codec;
+use plimsoll_core::codec;
 use plimsoll::key::Value;
 use serde::{Deserialize, Serialize};
 

@@ -8,10 +8,10 @@ mod first;
 
 use bincode::enc::{Encoder, write::Writer};
 use bincode::error::EncodeError;
-use plimsoll::codec::{self, HEADER_BYTES, Kind};
+use plimsoll_core::codec::{self, HEADER_BYTES, Kind};
 use plimsoll::limits;
-use plimsoll::protocol::frame::Frame;
-use plimsoll::protocol::message::Message;
+use plimsoll_protocol::frame::Frame;
+use plimsoll_protocol::message::Message;
 
 struct Raw<'a>(&'a [u8]);
 

@@ -7,7 +7,7 @@ mod first;
 
 use std::sync::LazyLock;
 
-use plimsoll::client::arguments;
+use plimsoll_engine::client::arguments;
 use plimsoll::runtime::fuzzing;
 use plimsoll::thunk::{Entry, Increment, Intent, Operator, Put, Registry, Thunk, Write};
 use plimsoll::transaction::ThunkId;

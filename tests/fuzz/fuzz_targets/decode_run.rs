@@ -5,6 +5,6 @@
 
 mod first;
 
-use plimsoll::store::fuzzing::{example, run};
+use plimsoll_store::fuzzing::{example, run};
 
 libfuzzer_sys::fuzz_target!(init: first::put("decode_run", example()), |bytes: &[u8]| run(bytes));

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use plimsoll::codec;
+use plimsoll_core::codec;
 use plimsoll::key::Value;
 
 type Arguments = (

@@ -7,18 +7,18 @@ mod first;
 
 use std::sync::{Arc, LazyLock};
 
-use plimsoll::client;
-use plimsoll::codec;
-use plimsoll::handoff::Batch;
+use plimsoll_engine::client;
+use plimsoll_core::codec;
+use plimsoll_core::handoff::Batch;
 use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::key::{KeyRange, Value};
-use plimsoll::replica::{MemoryState, ReplicaState};
+use plimsoll_engine::replica::{MemoryState, ReplicaState};
 use plimsoll::thunk::{
     Append, CompareAndSet, Delete, Entry, Expected, Increment, Intent, Merge, Operation, Operations, Operator, Put,
     Registry, Thunk, Write,
 };
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Record, ThunkId};
+use plimsoll_core::transaction::{Record, ThunkId};
 
 static REGISTRY: LazyLock<Arc<Registry>> = LazyLock::new(|| Arc::new(Registry::with_builtins()));
 
@@ -120,7 +120,7 @@ libfuzzer_sys::fuzz_target!(init: first::put("evaluate", transactions()), |bytes
     }
     assert_eq!(settlements, evaluated.settlements, "two replicas come to different ends");
     let all = KeyRange::from("".into());
-    let portion = plimsoll::store::Portion::of_entries(1_000);
+    let portion = plimsoll_store::Portion::of_entries(1_000);
     let scan = |state: &MemoryState, at| state.scan(at, &all, portion, plimsoll::key::Direction::Forward);
     let last = second.evaluated();
     assert_eq!(scan(&first, upto), scan(&second, last), "two replicas hold different values");

@@ -8,11 +8,11 @@ mod first;
 use std::sync::{Arc, LazyLock};
 
 use plimsoll::id::{ClusterId, GenesisId, NodeId, StorageId};
-use plimsoll::protocol::LogEntry;
-use plimsoll::replica::{Genesis, Identity, Notes, ReplicaLog};
-use plimsoll::store::disk::{Disk, SimulatedDisk};
-use plimsoll::store::segments::{SegmentLog, SegmentOptions};
-use plimsoll::store::{Log, StoreError};
+use plimsoll_protocol::LogEntry;
+use plimsoll_engine::replica::{Genesis, Identity, Notes, ReplicaLog};
+use plimsoll_store::disk::{Disk, SimulatedDisk};
+use plimsoll_store::segments::{SegmentLog, SegmentOptions};
+use plimsoll_store::{Log, StoreError};
 use plimsoll::time::Hlc;
 
 const OWN: Identity = Identity {

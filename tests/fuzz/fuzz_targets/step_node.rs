@@ -13,15 +13,15 @@ use std::time::Duration;
 
 use bincode::enc::{Encoder, write::Writer};
 use bincode::error::EncodeError;
-use plimsoll::codec::{self, HEADER_BYTES, Kind};
+use plimsoll_core::codec::{self, HEADER_BYTES, Kind};
 use plimsoll::id::{ClusterId, Epoch, GenesisId, NodeId, StorageId};
-use plimsoll::protocol::config::{Membership, NodeConfig, Profile, Start};
-use plimsoll::protocol::frame::Frame;
-use plimsoll::protocol::node::Node;
-use plimsoll::protocol::{Effect, Input};
-use plimsoll::replica::{MemoryState, ReplicaState};
+use plimsoll_protocol::config::{Membership, NodeConfig, Profile, Start};
+use plimsoll_protocol::frame::Frame;
+use plimsoll_protocol::node::Node;
+use plimsoll_protocol::{Effect, Input};
+use plimsoll_engine::replica::{MemoryState, ReplicaState};
 use plimsoll::thunk::Registry;
-use plimsoll::time::{Hlc, Monotonic, Now, WallTime};
+use plimsoll_core::time::{Hlc, Monotonic, Now, WallTime};
 
 const CLUSTER: ClusterId = ClusterId::new(1);
 const BEGIN_MS: u64 = 1_704_067_260_000;
@@ -39,7 +39,7 @@ fn at(ms: u64) -> Now {
 struct Driven {
     node: Node,
     state: MemoryState,
-    sent: Vec<(NodeId, Vec<plimsoll::protocol::message::Message>)>,
+    sent: Vec<(NodeId, Vec<plimsoll_protocol::message::Message>)>,
     has_halted: bool,
 }
 

@@ -6,10 +6,10 @@ mod script;
 
 use std::sync::Arc;
 
-use plimsoll::executor::SerialExecutor;
-use plimsoll::store::MemoryVersions;
-use plimsoll::store::disk::SimulatedDisk;
 use plimsoll::thunk::{Operator, Registry};
+use plimsoll_engine::executor::SerialExecutor;
+use plimsoll_store::MemoryVersions;
+use plimsoll_store::disk::SimulatedDisk;
 use proptest::prelude::*;
 
 use crate::thunks::database::{Database, Flushed, Flushing, Replica};

@@ -5,8 +5,8 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use plimsoll::store::disk::FolderDisk;
 use plimsoll::thunk::Operator::{Add, Append, Max, Min, Union};
+use plimsoll_store::disk::FolderDisk;
 
 use super::script::{KEYS, Map, Script, Span, Step, model, stored, told_all, told_entries};
 use super::{in_flush, in_memory, on_disk, registry};

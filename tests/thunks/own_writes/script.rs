@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use plimsoll::codec;
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::thunk::{Direction, Evaluation, Operator, Thunk};
 use plimsoll::transaction::{Abort, Footprint};
+use plimsoll_core::codec;
 use serde::{Deserialize, Serialize};
 
 use crate::thunks::database::number;

@@ -12,7 +12,7 @@
 //! {"name": form}      these fields, variants or positions of a tuple
 //! ```
 
-use plimsoll_core::internal::schema::{Interface, Type};
+use plimsoll_engine::internal::schema::{Interface, Type};
 
 use super::names::{self, quoted};
 

@@ -1,6 +1,6 @@
 //! A program's names in generated source.
 
-use plimsoll_core::internal::schema::Signature;
+use plimsoll_engine::internal::schema::Signature;
 
 /// What the generated files define or use themselves, in either language.
 pub(super) const RESERVED: [&str; 13] = [

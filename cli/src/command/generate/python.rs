@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use plimsoll_core::internal::schema::{Definition, Field, Interface, Signature, Type, camel_case};
+use plimsoll_engine::internal::schema::{Definition, Field, Interface, Signature, Type, camel_case};
 
 use super::conversions::Conversions;
 use super::names::{self, Callable, RESERVED, is_identifier, quoted, union};

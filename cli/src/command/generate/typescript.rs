@@ -1,6 +1,6 @@
 //! An interface as TypeScript. The client looks its types up in `Api`.
 
-use plimsoll_core::internal::schema::{Definition, FeedTypes, Field, Interface, TableTypes, Type};
+use plimsoll_engine::internal::schema::{Definition, FeedTypes, Field, Interface, TableTypes, Type};
 
 use super::conversions::Conversions;
 use super::names::{self, Callable, is_identifier, quoted, union};

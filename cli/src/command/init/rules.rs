@@ -4,9 +4,9 @@ use std::path::Path;
 
 use plimsoll::groups::Rule;
 use plimsoll::key::{Key, KeyRange};
-use plimsoll::table::range_of;
 use plimsoll::thunk::Registry;
-use plimsoll_core::internal::groups::rule_mistake;
+use plimsoll_core::table::range_of;
+use plimsoll_engine::internal::groups::rule_mistake;
 use serde::Deserialize;
 
 #[derive(Deserialize)]

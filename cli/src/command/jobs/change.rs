@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use plimsoll::Plimsoll;
 use plimsoll::action::ACTIONS;
-use plimsoll::protocol::{ReadMode, Scan};
+use plimsoll::query::{ReadMode, Scan};
 use plimsoll::runtime::{ReadError, SubmitError};
 use plimsoll::schedule::{FAILURES, JOBS, JobId};
 use plimsoll::transaction::Abort;
-use plimsoll_core::internal::{Administer, actions};
+use plimsoll_engine::internal::{Administer, actions};
 use serde_json::json;
 
 use crate::command::Answer;

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use clap::Args;
 use plimsoll::Plimsoll;
-use plimsoll::groups::SeatingError;
 use plimsoll::id::{Epoch, NodeId};
-use plimsoll::protocol::{Change, ChangeError, Refusal};
 use plimsoll::runtime::{ChangeMembersError, ReplicaStatus};
 use plimsoll::time::Hlc;
+use plimsoll_core::groups::SeatingError;
+use plimsoll_protocol::{Change, ChangeError, Refusal};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use plimsoll_core::client;
-use plimsoll_core::executor::{ChangesQuery, Place};
 use plimsoll_core::groups::Rule;
 use plimsoll_core::id::TransactionId;
 use plimsoll_core::key::{Direction, Key, KeyRange, Value};
@@ -11,6 +9,8 @@ use plimsoll_core::query::{Query, ReadMode, Scan};
 use plimsoll_core::thunk::{Delete, Evaluation, Registry, Thunk};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Abort, Footprint, ThunkId, Transaction};
+use plimsoll_engine::client;
+use plimsoll_engine::executor::{ChangesQuery, Place};
 use serde::{Deserialize, Serialize};
 
 use crate::dice::Dice;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use plimsoll_core::groups::{GroupId, GroupMap, Layout, Rule};
 use plimsoll_core::id::NodeId;
-use plimsoll_core::protocol::config::{NodeConfig, Profile, Start};
+use plimsoll_protocol::config::{NodeConfig, Profile, Start};
 
 use super::calls::{KEYS, range};
 use super::machine::Machine;

@@ -7,16 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::questions;
-use plimsoll_core::driver::{Answer, Page};
-use plimsoll_core::executor::{SerialExecutor, SnapshotError};
 use plimsoll_core::groups::{Forget, GroupId, GroupMap, GroupSet, Layout, Route};
 use plimsoll_core::id::{NodeId, TransactionId};
-use plimsoll_core::internal::groups::map_at;
-use plimsoll_core::protocol::{Batch, Query, ReadMode, Reply};
-use plimsoll_core::store::MemoryVersions;
 use plimsoll_core::thunk::Registry;
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Abort, Outcome, Record, Settlement};
+use plimsoll_engine::driver::{Answer, Page};
+use plimsoll_engine::executor::{SerialExecutor, SnapshotError};
+use plimsoll_engine::internal::groups::map_at;
+use plimsoll_protocol::{Batch, Query, ReadMode, Reply};
+use plimsoll_store::MemoryVersions;
 
 use super::calls::Request;
 

@@ -6,17 +6,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use plimsoll_core::driver::{Caller, Driver, Gate, Policy, Reader, Shape, Worker, Write};
-use plimsoll_core::executor::{Checkpoint, ChunkCursor};
 use plimsoll_core::groups::{GroupId, Layout};
 use plimsoll_core::limits::SNAPSHOT_CHUNK_BYTES_MAX;
-use plimsoll_core::protocol::config::NodeConfig;
-use plimsoll_core::protocol::host::Restart;
-use plimsoll_core::protocol::{LogEntry, Recovered, SyncMark};
-use plimsoll_core::replica::{MemoryState, ReplicaLog, ReplicaState};
-use plimsoll_core::store::MemoryLog;
 use plimsoll_core::thunk::Registry;
 use plimsoll_core::time::{Hlc, Monotonic, Now, WallTime};
+use plimsoll_engine::driver::{Caller, Driver, Gate, Policy, Reader, Shape, Worker, Write};
+use plimsoll_engine::executor::{Checkpoint, ChunkCursor};
+use plimsoll_engine::replica::{MemoryState, ReplicaLog, ReplicaState};
+use plimsoll_protocol::config::NodeConfig;
+use plimsoll_protocol::host::Restart;
+use plimsoll_protocol::{LogEntry, Recovered, SyncMark};
+use plimsoll_store::MemoryLog;
 
 /// After so many bytes a log may lose its front.
 const PRUNE_BYTES: usize = 2_000;

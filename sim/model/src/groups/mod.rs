@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use plimsoll_core::groups::{GroupBug, Layout};
-use plimsoll_core::internal::groups::{LateBug, plant_late};
+use plimsoll_engine::internal::groups::{LateBug, plant_late};
 
 pub use journal::{Check, Violation};
 use world::World;

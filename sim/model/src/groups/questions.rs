@@ -2,10 +2,10 @@
 
 use std::ops::ControlFlow;
 
-use plimsoll_core::driver::Answer;
-use plimsoll_core::executor::{KeyChange, Known, Place, SerialExecutor, SnapshotError};
-use plimsoll_core::protocol::Reply;
-use plimsoll_core::store::{History, MemoryVersions};
+use plimsoll_engine::driver::Answer;
+use plimsoll_engine::executor::{KeyChange, Known, Place, SerialExecutor, SnapshotError};
+use plimsoll_protocol::Reply;
+use plimsoll_store::{History, MemoryVersions};
 
 use super::calls::Request;
 

@@ -5,17 +5,17 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::calls::Edited;
-use plimsoll_core::driver::{Answer, Call, Done, Effect, Input, Question, Report, Work, Write};
-use plimsoll_core::executor::Checkpoint;
 use plimsoll_core::groups::{GroupId, Layout, Rule};
 use plimsoll_core::id::{NodeId, TransactionId};
-use plimsoll_core::internal::groups::after_decree;
-use plimsoll_core::protocol::host::{News, Task};
-use plimsoll_core::protocol::message::Message;
-use plimsoll_core::protocol::node::Node;
-use plimsoll_core::protocol::{self, LogEntry, validation};
 use plimsoll_core::thunk::{Registry, Thunk};
 use plimsoll_core::transaction::Transaction;
+use plimsoll_engine::driver::{Answer, Call, Done, Effect, Input, Question, Report, Work, Write};
+use plimsoll_engine::executor::Checkpoint;
+use plimsoll_engine::internal::groups::after_decree;
+use plimsoll_protocol::host::{News, Task};
+use plimsoll_protocol::message::Message;
+use plimsoll_protocol::node::Node;
+use plimsoll_protocol::{self as protocol, LogEntry, validation};
 
 use super::calls::{Mix, Request};
 use super::cast::{Cast, TICK_MS};

@@ -1,7 +1,7 @@
 //! Checks a scenario with groups, and makes its layout. Its tests are in `tests/groups.rs`.
 
-use plimsoll::groups::{GroupMap, GroupsError, Layout, Rule};
 use plimsoll::id::NodeId;
+use plimsoll_core::groups::{GroupMap, GroupsError, Layout, Rule};
 use plimsoll_workload::open::ranges_of_queue;
 use plimsoll_workload::{WorkloadKind, ranges_of};
 
@@ -61,9 +61,9 @@ pub(super) fn lay_out(scenario: &Scenario, topology: &Topology, problems: &mut P
         layout.plant(bug);
     }
     if let Some(bug) = scenario.faults.chain_bug() {
-        plimsoll_core::internal::groups::plant(&mut layout, bug);
+        plimsoll_engine::internal::groups::plant(&mut layout, bug);
     }
-    plimsoll_core::internal::groups::plant_late(&mut layout, scenario.faults.late_bug());
+    plimsoll_engine::internal::groups::plant_late(&mut layout, scenario.faults.late_bug());
     Some(layout)
 }
 

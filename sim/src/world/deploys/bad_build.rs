@@ -3,7 +3,7 @@
 
 use std::rc::Rc;
 
-use plimsoll_core::internal::builds::build_of;
+use plimsoll_engine::internal::builds::build_of;
 
 use super::{Manner, Operator};
 use crate::port::Clients;

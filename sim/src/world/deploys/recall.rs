@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use plimsoll::id::GroupId;
-use plimsoll::protocol::node::Standing;
 use plimsoll::thunk::Registry;
 use plimsoll::time::Timestamp;
-use plimsoll_core::internal::builds::{self, Build};
+use plimsoll_engine::internal::builds::{self, Build};
+use plimsoll_protocol::node::Standing;
 
 use super::{Operator, PATIENCE_US};
 use crate::port::Clients;

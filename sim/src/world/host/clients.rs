@@ -1,19 +1,19 @@
 //! A machine's clients: their requests become calls of the engine, and its answers go back to them.
 
-use plimsoll::client;
-use plimsoll::client::failover::Miss;
-use plimsoll::driver::{Answer, LocalReader, Page};
-use plimsoll::executor::Known;
-use plimsoll::groups::Route;
+use plimsoll::Known;
 use plimsoll::id::NodeId;
 use plimsoll::id::TransactionId;
-use plimsoll::protocol::{ChangeError, Query, Refusal, Reply};
 use plimsoll::thunk::Thunk;
 use plimsoll::time::Timestamp;
-use plimsoll::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
-use plimsoll_core::internal::client::{PageRequest, Paged, PartialRead, testified_mode};
-use plimsoll_core::internal::engine::{Call, Done, Input, Question, Relayed, RunReader};
-use plimsoll_core::internal::groups::first_partition;
+use plimsoll_core::groups::Route;
+use plimsoll_core::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_engine::client;
+use plimsoll_engine::client::failover::Miss;
+use plimsoll_engine::driver::{Answer, LocalReader, Page};
+use plimsoll_engine::internal::client::{PageRequest, Paged, PartialRead, testified_mode};
+use plimsoll_engine::internal::engine::{Call, Done, Input, Question, Relayed, RunReader};
+use plimsoll_engine::internal::groups::first_partition;
+use plimsoll_protocol::{ChangeError, Query, Refusal, Reply};
 use plimsoll_workload::trial::Thread;
 
 use super::super::caller::Caller;
@@ -24,7 +24,7 @@ use super::super::outside::Outside;
 use super::{Host, Running};
 use crate::calibration::Effort;
 use crate::port::{ClientRequest, ClientResponse, RequestBody, ResponseBody};
-use plimsoll_core::internal::reads::{Testimony, testimony};
+use plimsoll_engine::internal::reads::{Testimony, testimony};
 
 /// On a machine without calibration, the calls of handles that arrive within so long are one batch.
 const READ_EVERY_US: u64 = 100;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, channel};
 
-use plimsoll_core::internal::cold::{
+use plimsoll_engine::internal::cold::{
     DiskJob, make_cold, refuse_descriptors, spoil_next_read, starve, use_disk_threads,
 };
-use plimsoll_core::internal::engine::{Question, RunReader};
+use plimsoll_engine::internal::engine::{Question, RunReader};
 
 use super::super::event::Event;
 use super::super::outside::Outside;

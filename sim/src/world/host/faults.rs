@@ -3,18 +3,18 @@
 
 use std::sync::Arc;
 
-use plimsoll::driver::{Budget, Gate};
-use plimsoll::groups::Layout;
 use plimsoll::id::{Epoch, GenesisId, GroupId, NodeId, StorageId};
-use plimsoll::protocol::config::{Membership, NodeConfig};
-use plimsoll::protocol::host::Restart;
-use plimsoll::protocol::node::Counters;
-use plimsoll::protocol::{Change, LogEntry};
 use plimsoll::thunk::Registry;
-use plimsoll::time::{Hlc, Monotonic, Timestamp};
-use plimsoll::transaction::Record;
-use plimsoll::transaction::Transaction;
-use plimsoll_core::internal::engine::{Call, Engine, Input};
+use plimsoll_core::groups::Layout;
+use plimsoll_core::time::{Hlc, Monotonic, Timestamp};
+use plimsoll_core::transaction::Record;
+use plimsoll_core::transaction::Transaction;
+use plimsoll_engine::driver::{Budget, Gate};
+use plimsoll_engine::internal::engine::{Call, Engine, Input};
+use plimsoll_protocol::config::{Membership, NodeConfig};
+use plimsoll_protocol::host::Restart;
+use plimsoll_protocol::node::Counters;
+use plimsoll_protocol::{Change, LogEntry};
 
 use super::super::caller::Caller;
 use super::super::crash::Crash;

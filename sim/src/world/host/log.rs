@@ -1,8 +1,8 @@
 //! The content of log entries, for the costs and for the checks.
 
 use plimsoll::id::{Epoch, GroupId, NodeId};
-use plimsoll::protocol::LogEntry;
-use plimsoll::transaction::Record;
+use plimsoll_core::transaction::Record;
+use plimsoll_protocol::LogEntry;
 
 /// The records among log entries, each with its group, its epoch and its coordinator.
 pub(super) fn records<'a>(

@@ -1,10 +1,10 @@
 //! A transaction that ends the process which evaluates it, and what an operator does about it.
 
-use plimsoll::client;
-use plimsoll_core::internal::engine::{Call, Input, Work};
+use plimsoll_engine::client;
+use plimsoll_engine::internal::engine::{Call, Input, Work};
 
+use plimsoll::Change;
 use plimsoll::id::TransactionId;
-use plimsoll::protocol::Change;
 
 use plimsoll::thunk::Get;
 use plimsoll::time::Timestamp;

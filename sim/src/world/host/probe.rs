@@ -1,9 +1,9 @@
 //! Checks that a node which reports that it is ready answers strict reads.
 
-use plimsoll::driver::Answer;
-use plimsoll::protocol::node::Standing;
-use plimsoll::protocol::{Query, ReadMode};
-use plimsoll_core::internal::engine::{Call, Input};
+use plimsoll::query::{Query, ReadMode};
+use plimsoll_engine::driver::Answer;
+use plimsoll_engine::internal::engine::{Call, Input};
+use plimsoll_protocol::node::Standing;
 
 use super::super::outcome::Rule;
 use super::super::outside::Outside;

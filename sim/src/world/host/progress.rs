@@ -1,13 +1,13 @@
 //! What the checks of progress and the operator want to know of a machine.
 
-use plimsoll::groups::Route;
 use plimsoll::id::GroupId;
 use plimsoll::key::Key;
-use plimsoll::protocol::node::Standing;
 use plimsoll::time::Timestamp;
-use plimsoll_core::internal::builds::{self, Build};
-use plimsoll_core::internal::engine::Engine;
-use plimsoll_core::internal::groups::map_at;
+use plimsoll_core::groups::Route;
+use plimsoll_engine::internal::builds::{self, Build};
+use plimsoll_engine::internal::engine::Engine;
+use plimsoll_engine::internal::groups::map_at;
+use plimsoll_protocol::node::Standing;
 
 use super::Host;
 use crate::port::RequestBody;

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use plimsoll::protocol::LogEntry;
-use plimsoll::replica::Identity;
-use plimsoll::store::disk::{Crash, Disk};
 use plimsoll::time::Hlc;
-use plimsoll_core::internal::builds::has_decreed_since;
-use plimsoll_core::internal::rebuild::Source;
-use plimsoll_core::internal::salvage;
+use plimsoll_engine::internal::builds::has_decreed_since;
+use plimsoll_engine::internal::rebuild::Source;
+use plimsoll_engine::internal::salvage;
+use plimsoll_engine::replica::Identity;
+use plimsoll_protocol::LogEntry;
+use plimsoll_store::disk::{Crash, Disk};
 
 use super::super::outside::Outside;
 use super::Host;

@@ -1,10 +1,10 @@
 //! A machine's two roles in relaying: it passes its clients' calls on, and serves those of its
 //! peers.
 
-use plimsoll::driver::Answer;
 use plimsoll::id::NodeId;
-use plimsoll::protocol::Reply;
-use plimsoll_core::internal::engine::{Call, Input, Relayed};
+use plimsoll_engine::driver::Answer;
+use plimsoll_engine::internal::engine::{Call, Input, Relayed};
+use plimsoll_protocol::Reply;
 
 use super::super::caller::Caller;
 use super::super::outside::Outside;

@@ -3,14 +3,14 @@
 
 use plimsoll::id::GroupId;
 use plimsoll::key::{Key, KeyRange};
-use plimsoll::protocol::host::News;
-use plimsoll::protocol::node::Counters;
-use plimsoll::protocol::node::Standing;
-use plimsoll::protocol::{Input, Query, Scan};
-use plimsoll::replica::{DiskState, ReplicaState};
 use plimsoll::time::Hlc;
-use plimsoll::transaction::{Abort, Outcome, Settlement, Versioned};
-use plimsoll_core::internal::engine::{Engine, Report};
+use plimsoll_core::transaction::{Abort, Outcome, Settlement, Versioned};
+use plimsoll_engine::internal::engine::{Engine, Report};
+use plimsoll_engine::replica::{DiskState, ReplicaState};
+use plimsoll_protocol::host::News;
+use plimsoll_protocol::node::Counters;
+use plimsoll_protocol::node::Standing;
+use plimsoll_protocol::{Input, Query, Scan};
 use plimsoll_workload::check::{EvaluatedTransaction, FinalEntry, ReplicaTrace};
 
 use super::super::caller::Caller;
@@ -18,7 +18,7 @@ use super::super::event::content_of;
 use super::super::outcome::Rule;
 use super::super::outside::Outside;
 use super::Host;
-use plimsoll_core::internal::builds::Rollout;
+use plimsoll_engine::internal::builds::Rollout;
 
 /// What one replica has evaluated. While no node runs, some of it may be lost.
 #[derive(Clone, Default)]

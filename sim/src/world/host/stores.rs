@@ -3,14 +3,14 @@
 
 use std::collections::VecDeque;
 
-use plimsoll::driver::{Synced, Write};
 use plimsoll::id::GroupId;
-use plimsoll::protocol::{LogEntry, SyncMark};
-use plimsoll::replica::ReplicaState;
-use plimsoll::store::StoreError;
-use plimsoll::store::versions::Flush;
 use plimsoll::time::Hlc;
-use plimsoll_core::internal::engine::{Input, RunWorker, Work};
+use plimsoll_engine::driver::{Synced, Write};
+use plimsoll_engine::internal::engine::{Input, RunWorker, Work};
+use plimsoll_engine::replica::ReplicaState;
+use plimsoll_protocol::{LogEntry, SyncMark};
+use plimsoll_store::StoreError;
+use plimsoll_store::versions::Flush;
 
 use super::super::event::Event;
 use super::super::faults::FaultCounts;
@@ -21,7 +21,7 @@ use super::faults::RESTART_US;
 use super::log::{has_vote, records, weigh};
 use super::{Host, Running};
 use crate::scenario::DiskFault;
-use plimsoll_core::internal::healing::{self, BlockExtent};
+use plimsoll_engine::internal::healing::{self, BlockExtent};
 
 /// How long to wait before a full disk is tried again, in microseconds.
 const FULL_PAUSE_US: u64 = 50_000;

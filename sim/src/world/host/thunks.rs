@@ -1,8 +1,8 @@
 //! Transactions that take long to evaluate. They block the worker, and helpers meanwhile do what
 //! can be done early.
 
-use plimsoll::handoff::Batch;
 use plimsoll::time::Timestamp;
+use plimsoll_core::handoff::Batch;
 
 use super::super::event::{Event, content_of};
 use super::super::outside::Outside;
@@ -27,7 +27,7 @@ impl Host {
                     |(_, batch): &(_, &Batch)| content_of(&(self.place as u64, batch.upto)).is_multiple_of(HELD_UP);
                 let first = batches_in(&work).into_iter().next().filter(is_slow);
                 if !first
-                    .is_some_and(|(group, batch)| plimsoll_core::internal::hold(&running.stores.worker, group, batch))
+                    .is_some_and(|(group, batch)| plimsoll_engine::internal::hold(&running.stores.worker, group, batch))
                 {
                     return Some(Task::Work(work));
                 }

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use plimsoll::client;
-use plimsoll::driver::{Answer, Page};
 use plimsoll::id::TransactionId;
 use plimsoll::key::Value;
 use plimsoll::thunk::Registry;
 use plimsoll::transaction::{Abort, Outcome, ThunkId};
-use plimsoll_core::internal::client::{Chore, Upkeep};
-use plimsoll_core::internal::engine::{Call, Input};
-use plimsoll_core::internal::{Administer, OwnTable};
+use plimsoll_engine::client;
+use plimsoll_engine::driver::{Answer, Page};
+use plimsoll_engine::internal::client::{Chore, Upkeep};
+use plimsoll_engine::internal::engine::{Call, Input};
+use plimsoll_engine::internal::{Administer, OwnTable};
 
 use super::super::caller::Caller;
 use super::super::event::content_of;

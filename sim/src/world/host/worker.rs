@@ -9,16 +9,15 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use plimsoll::driver::Answer;
-use plimsoll::groups::Layout;
-use plimsoll::handoff::Batch;
 use plimsoll::id::GroupId;
 use plimsoll::key::Key;
-use plimsoll::protocol;
-use plimsoll::protocol::host::News;
-use plimsoll_core::internal::engine::{self, Done, Input, Question, Report, RunReader, RunWorker, Work};
-use plimsoll_core::internal::groups::{remembered_of, start_values_in};
-use plimsoll_core::internal::healing::on_diverged;
+use plimsoll_core::groups::Layout;
+use plimsoll_core::handoff::Batch;
+use plimsoll_engine::driver::Answer;
+use plimsoll_engine::internal::engine::{self, Done, Input, Question, Report, RunReader, RunWorker, Work};
+use plimsoll_engine::internal::groups::{remembered_of, start_values_in};
+use plimsoll_protocol as protocol;
+use plimsoll_protocol::host::News;
 
 use super::super::event::{Event, content_of};
 use super::super::outside::{Noted, Outside};
@@ -196,7 +195,7 @@ impl Host {
                         if let Some(faulty) = &mut outside.faulty_memory
                             && faulty.corrupt(self.place, batch)
                         {
-                            on_diverged(&mut outside.watcher, *group, self.id);
+                            outside.watcher.in_group(*group, |watcher| watcher.on_diverged(self.id));
                         }
                         if let Some(planted) = outside.planted.filter(|_| *group == GroupId::ROOT) {
                             planted.reorder(self.place, Arc::make_mut(batch));
@@ -235,7 +234,7 @@ impl Host {
         let (stores, done) = (&mut running.stores, &mut running.desk.done);
         // Replicas choose differently, so their digests compare the shortcuts with the general code.
         let is_general = content_of(&(self.place as u64, time_us)).is_multiple_of(4);
-        let general = is_general.then(plimsoll_core::internal::without_shortcuts);
+        let general = is_general.then(plimsoll_engine::internal::without_shortcuts);
         let worked = match task {
             Task::Work(work) => stores.worker.run(work, done),
             Task::Question(question) => stores.reader.run(question, done),
@@ -273,7 +272,7 @@ impl Host {
                 self.note_evaluated(&report, outside);
                 if let Some((call, running)) = outside.poison_call.as_ref().zip(self.running.as_ref()) {
                     call.note_skips(|record| {
-                        plimsoll_core::internal::builds::is_skipped(running.engine.node(), record)
+                        plimsoll_engine::internal::builds::is_skipped(running.engine.node(), record)
                     });
                 }
                 let cost_ns = match &report {

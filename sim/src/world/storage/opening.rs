@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use plimsoll::driver::{LogWriter, Reader, Shape, Worker};
-use plimsoll::groups::{GroupId, GroupSet};
-use plimsoll::protocol::config::Membership;
-use plimsoll::protocol::{LogEntry, Recovered};
-use plimsoll::replica::{DiskState, Identity, Repair, Seed};
-use plimsoll::store::StoreError;
-use plimsoll::store::disk;
+use plimsoll_core::groups::{GroupId, GroupSet};
+use plimsoll_engine::driver::{LogWriter, Reader, Shape, Worker};
+use plimsoll_engine::replica::{DiskState, Identity, Repair, Seed};
+use plimsoll_protocol::config::Membership;
+use plimsoll_protocol::{LogEntry, Recovered};
+use plimsoll_store::StoreError;
+use plimsoll_store::disk;
 
 use plimsoll::time::Hlc;
-use plimsoll_core::internal::cold::patient;
-use plimsoll_core::internal::healing::{self, Opening};
-use plimsoll_core::internal::{Depth, Inspection, repair_versions};
+use plimsoll_engine::internal::cold::patient;
+use plimsoll_engine::internal::healing::{self, Opening};
+use plimsoll_engine::internal::{Depth, Inspection, repair_versions};
 
 use super::super::afterlife::copy_versions;
 use super::super::journal::Results;

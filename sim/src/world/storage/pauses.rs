@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use plimsoll::time::Monotonic;
-use plimsoll_core::internal::cold::DiskClock;
+use plimsoll_core::time::Monotonic;
+use plimsoll_engine::internal::cold::DiskClock;
 
 /// Counts pauses. No virtual time passes within a step, so the machine works them off afterwards.
 #[derive(Clone, Debug, Default)]

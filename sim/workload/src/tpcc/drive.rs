@@ -12,7 +12,7 @@ use std::time::Instant;
 
 use plimsoll::Plimsoll;
 use plimsoll::key::{Key, KeyRange, Value};
-use plimsoll::protocol::{Query, ReadMode, Scan};
+use plimsoll::query::{Query, ReadMode, Scan};
 use plimsoll::runtime::{Builder, Committed, ReadError, SubmitError};
 use plimsoll::transaction::Abort;
 

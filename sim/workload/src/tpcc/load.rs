@@ -1,9 +1,9 @@
 //! The data that is there from the first, as the standard has it, but for texts that nothing reads.
 
-use plimsoll::codec::EncodeError;
 use plimsoll::key::{Key, Value};
 use plimsoll::thunk::Put;
 use plimsoll::time::Hlc;
+use plimsoll_core::codec::EncodeError;
 
 use super::schema::{
     CUSTOMER, CUSTOMER_BY_NAME, Customer, DISTRICT, District, HISTORY, History, ITEM, Item, NEW_ORDER, ORDER,

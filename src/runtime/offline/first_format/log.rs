@@ -4,20 +4,20 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::encoding::{Decode, Encode};
-use crate::id::{Epoch, NodeId};
-use crate::protocol::decree::{Ballot, Decree};
-use crate::protocol::{LogEntry, Placement, Recovered};
-use crate::replica::Identity;
 use crate::runtime::remote::directory::Directory;
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::folders::folder_when_free;
 use crate::runtime::setup::storage::embedding;
-use crate::store::StoreError;
-use crate::store::disk::FolderDisk;
-use crate::store::segments::SegmentLog;
-use crate::time::Hlc;
-use crate::transaction::Record;
+use plimsoll_core::encoding::{Decode, Encode};
+use plimsoll_core::id::{Epoch, NodeId};
+use plimsoll_core::time::Hlc;
+use plimsoll_core::transaction::Record;
+use plimsoll_engine::replica::Identity;
+use plimsoll_protocol::decree::{Ballot, Decree};
+use plimsoll_protocol::{LogEntry, Placement, Recovered};
+use plimsoll_store::StoreError;
+use plimsoll_store::disk::FolderDisk;
+use plimsoll_store::segments::SegmentLog;
 
 #[derive(Encode, Decode)]
 enum Entry {

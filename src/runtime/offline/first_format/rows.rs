@@ -9,16 +9,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::thunks;
-use crate::codec::{Dialect, marked_as_first_format};
-use crate::key::{Direction, Key, KeyRange, Value};
-use crate::replica::{DiskState, ReplicaState, StateOptions};
 use crate::runtime::setup::folders::folder_when_free;
-use crate::store::versions::{DiskVersions, Settled, Standing};
-use crate::store::{History, Portion, StoreError, Versions};
-use crate::table::is_row;
-use crate::thunk::{RESERVED_PREFIX, View, unwrapped};
-use crate::time::Timestamp;
-use crate::transaction::{Content, Ended, Outcome, Record, ThunkId, Transaction, Versioned};
+use plimsoll_core::codec::{Dialect, marked_as_first_format};
+use plimsoll_core::key::{Direction, Key, KeyRange, Value};
+use plimsoll_core::table::is_row;
+use plimsoll_core::thunk::{RESERVED_PREFIX, View, unwrapped};
+use plimsoll_core::time::Timestamp;
+use plimsoll_core::transaction::{Content, Ended, Outcome, Record, ThunkId, Transaction, Versioned};
+use plimsoll_engine::replica::{DiskState, ReplicaState, StateOptions};
+use plimsoll_store::versions::{DiskVersions, Settled, Standing};
+use plimsoll_store::{History, Portion, StoreError, Versions};
 
 /// How many records of each thunk are tried out.
 const TRIED_MAX: usize = 256;

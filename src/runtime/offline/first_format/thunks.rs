@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use crate::codec::{decode_plain, decode_value, encode_plain, encode_value};
-use crate::encoding::{Decode, Encode};
-use crate::id::TransactionId;
-use crate::key::{Key, KeyRange, Value};
-use crate::limits::{RESERVATION_BYTES_MAX, RESERVATION_MAX, RESERVATIONS_MAX};
-use crate::thunk::{Effects, Guarded, Registry, Reservations, Reserve, Thunk, View};
-use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Abort, Outcome, ThunkId, Transaction};
+use plimsoll_core::codec::{decode_plain, decode_value, encode_plain, encode_value};
+use plimsoll_core::encoding::{Decode, Encode};
+use plimsoll_core::id::TransactionId;
+use plimsoll_core::key::{Key, KeyRange, Value};
+use plimsoll_core::limits::{RESERVATION_BYTES_MAX, RESERVATION_MAX, RESERVATIONS_MAX};
+use plimsoll_core::thunk::{Effects, Guarded, Registry, Reservations, Reserve, Thunk, View};
+use plimsoll_core::time::{Hlc, Timestamp};
+use plimsoll_core::transaction::{Abort, Outcome, ThunkId, Transaction};
 
 /// The effects of a record. The thread must use the shapeless dialect. The error says in words why
 /// this release cannot compute them.

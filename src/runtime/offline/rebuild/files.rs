@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
-use crate::id::GroupId;
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::folders::folder_when_free;
 use crate::runtime::setup::group_folders::group_folder;
-use crate::store::StoreError;
-use crate::store::disk::Disk;
+use plimsoll_core::id::GroupId;
+use plimsoll_store::StoreError;
+use plimsoll_store::disk::Disk;
 
 /// Turns an error of the system into one that names the folder.
 pub(super) fn store_failed(folder: &Path, action: &'static str) -> impl FnOnce(io::Error) -> StoreError {
@@ -37,7 +37,7 @@ pub(super) fn versions_in(folder: &Path, group: GroupId) -> PathBuf {
 
 /// Checks that a folder is missing, or as good as empty.
 pub(super) fn check_empty(folder: &Path) -> Result<(), OpenError> {
-    match plimsoll_core::internal::is_empty_directory(folder).is_ok_and(|is_empty| !is_empty) {
+    match plimsoll_engine::internal::is_empty_directory(folder).is_ok_and(|is_empty| !is_empty) {
         true => Err(OpenError::NotRebuilt {
             folder: folder.to_owned(),
             reason: "it is not empty; rebuild into a new directory".to_owned(),

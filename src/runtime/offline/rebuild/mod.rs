@@ -14,29 +14,26 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, thread};
 
-use plimsoll_core::internal::rebuild::{
+use plimsoll_engine::internal::rebuild::{
     Executable, Gathered, ReportsStages, Sources, Stage, check_divisible, gather, gather_by,
 };
 
 use super::first_format;
-use crate::codec::Dialect;
-use crate::groups::{GroupMap, GroupsError, Layout, Rule};
-use crate::id::{GroupId, NodeId, TransactionId};
-use crate::key::Key;
-use crate::replica::{DiskState, Genesis, Seed, StateOptions, save_layout};
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::thunks::Thunks;
 use crate::runtime::setup::{folders, machine, storage};
 use crate::runtime::threads::stack::EVALUATION_STACK_BYTES;
 use crate::runtime::time::wall;
-use crate::thunk::{Registry, Thunk, ThunkList};
-use crate::time::Hlc;
+use plimsoll_core::codec::Dialect;
+use plimsoll_core::groups::{GroupMap, GroupsError, Layout, Rule};
+use plimsoll_core::id::{GroupId, NodeId, TransactionId};
+use plimsoll_core::key::Key;
+use plimsoll_core::thunk::{Registry, Thunk, ThunkList};
+use plimsoll_core::time::Hlc;
+use plimsoll_engine::replica::{DiskState, Genesis, Seed, StateOptions, save_layout};
 use regrouping::{Asked, Regrouping, copies_on_first_disk};
 use source::Directories;
-
-/// Log filters know this module by its released path.
-const LOG_TARGET: &str = "plimsoll::runtime::open::rebuild";
 
 /// The folder within the first new one in which the data is put together.
 const SCRATCH: &str = "rebuilding";
@@ -373,7 +370,6 @@ impl Rebuild {
             .try_for_each(|folder| storage::keep_genesis(folder, genesis))?;
         if let Some(why) = &gathered.cut_short {
             tracing::warn!(
-                target: LOG_TARGET,
                 left_out = gathered.left_out,
                 why,
                 "the new database lacks the last transactions"

@@ -6,19 +6,19 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use plimsoll_core::internal::rebuild::{RebuildError, Source, Sources, Workspace};
-use plimsoll_core::internal::salvage;
+use plimsoll_engine::internal::rebuild::{RebuildError, Source, Sources, Workspace};
+use plimsoll_engine::internal::salvage;
 
 use super::super::first_format;
 use super::files::{copy_versions, store_failed, versions_in};
-use crate::id::{ClusterId, GroupId};
-use crate::replica::{Genesis, Identity, Partition, load_layout};
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::folders::{folder_when_free, has_replica};
 use crate::runtime::setup::inspection::check_knows_groups;
 use crate::runtime::setup::storage::{embedding, replicas_in};
-use crate::store::StoreError;
-use crate::store::disk::Disk;
+use plimsoll_core::id::{ClusterId, GroupId};
+use plimsoll_engine::replica::{Genesis, Identity, Partition, load_layout};
+use plimsoll_store::StoreError;
+use plimsoll_store::disk::Disk;
 
 /// What all replicas of one database have in common.
 #[derive(PartialEq)]

@@ -3,16 +3,16 @@
 
 use std::sync::Arc;
 
-use plimsoll_core::internal::client::testified_mode;
-use plimsoll_core::internal::reads::{Testimony, answer_testified, omit_entries};
+use plimsoll_engine::internal::client::testified_mode;
+use plimsoll_engine::internal::reads::{Testimony, answer_testified, omit_entries};
 
 use super::{Arrival, Session, encoded};
-use crate::driver::Answer;
-use crate::key::Value;
 use crate::net::{Duty, Later};
 use crate::runtime::mail::calls::Testifying;
 use crate::runtime::remote::allowed::check;
 use crate::runtime::remote::wire::{Answered, Request, Response, decode};
+use plimsoll_core::key::Value;
+use plimsoll_engine::driver::Answer;
 
 /// How the result of such a read differs from that of any other.
 #[derive(Clone, Copy)]

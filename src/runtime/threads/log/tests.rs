@@ -3,12 +3,12 @@ use std::sync::mpsc;
 use tokio::sync::mpsc::unbounded_channel;
 
 use super::*;
-use crate::id::StorageId;
-use crate::protocol::SyncMark;
-use crate::replica::ReplicaLog;
-use crate::store::disk::SimulatedDisk;
-use crate::store::segments::{SegmentLog, SegmentOptions};
-use crate::time::Hlc;
+use plimsoll_core::id::StorageId;
+use plimsoll_core::time::Hlc;
+use plimsoll_engine::replica::ReplicaLog;
+use plimsoll_protocol::SyncMark;
+use plimsoll_store::disk::SimulatedDisk;
+use plimsoll_store::segments::{SegmentLog, SegmentOptions};
 
 #[test]
 fn the_thread_of_a_log_without_room_ends_with_its_replica() {

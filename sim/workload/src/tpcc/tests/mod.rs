@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use drive::Tally;
 use plimsoll::Plimsoll;
-use plimsoll::protocol::ReadMode;
+use plimsoll::query::ReadMode;
 use workload::Scale;
 
 use crate::tpcc::{self as workload, drive};

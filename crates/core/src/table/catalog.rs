@@ -1,0 +1,192 @@
+//! What the database knows of its registered tables. It is stored and replicated as rows of
+//! [`TABLES`], which programs may read and watch.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use serde::{Deserialize, Serialize};
+
+use super::entries::Index;
+use super::{Table, range_of};
+use crate::codec::{self, decode_value, is_same_name};
+use crate::key::{INDEXES_PREFIX, Key, KeyRange, Value};
+use crate::thunk::Evaluation;
+use crate::thunk::job::JobId;
+
+/// The registered tables by their names.
+pub const TABLES: Table<String, TableState> = Table::new("~plimsoll.tables");
+
+/// A copy of the indexes of each table that has any. Every write reads it, so it is kept short.
+pub const INDEXES: Table<String, Vec<IndexState>> = Table::new("~plimsoll.indexes");
+
+/// A registered table.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TableState {
+    /// The type of its keys, such as `(String, u64)`.
+    pub key_type: String,
+    /// Its indexes.
+    pub indexes: Vec<IndexState>,
+    /// The migrations that have run or are to run, in order.
+    pub migrations: Vec<MigrationState>,
+    /// How many rows and entries the present build has passed, while there is one.
+    pub building: Option<u64>,
+    /// The first rows over which the last build has failed: duplicates, and rows that cannot be
+    /// read.
+    pub problems: Vec<String>,
+    /// Values of every type that its rows may have.
+    #[doc(hidden)]
+    pub samples: Vec<Value>,
+    #[doc(hidden)]
+    pub key_description: Vec<u8>,
+    /// Whether all rows have been given an annex.
+    pub(super) is_described: bool,
+    /// The tables in which entries may be left that no row lists.
+    pub(super) to_clean: Vec<String>,
+    /// Where the present walk over rows or entries goes on.
+    pub(super) next: Option<Key>,
+    /// Whether the build has passed all rows.
+    pub(super) is_cleaning: bool,
+    /// The version of the thunk that maintains it.
+    pub(super) definition: u32,
+}
+
+/// An index of a registered table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct IndexState {
+    /// The name of the table that holds its entries.
+    pub name: String,
+    /// The version of its rule.
+    pub version: u32,
+    /// Whether it has the entries of all rows. Until then, lookups through it fail.
+    pub is_ready: bool,
+}
+
+/// A migration of a registered table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MigrationState {
+    /// Its name.
+    pub name: String,
+    /// How many rows it has passed.
+    pub rows: u64,
+    /// Whether it has passed all of them.
+    pub is_done: bool,
+    /// Where it goes on.
+    pub(super) next: Option<Key>,
+}
+
+impl IndexState {
+    pub(super) fn is(&self, index: &Index) -> bool {
+        is_same_name(self.name.as_bytes(), index.name.as_bytes()) && self.version == index.version
+    }
+}
+
+impl TableState {
+    /// Whether no build or migration is under way.
+    pub fn is_settled(&self) -> bool {
+        self.building.is_none() && self.migrations.iter().all(|migration| migration.is_done)
+    }
+
+    /// The keys of the rows and entries of the table with this name.
+    #[doc(hidden)]
+    pub fn ranges(&self, table: &str) -> Vec<KeyRange> {
+        let indexes = self.indexes.iter().map(|index| &index.name).chain(&self.to_clean);
+        indexes.map(String::as_str).chain([table]).map(range_of).collect()
+    }
+}
+
+/// The job that builds and migrates the table with this name. Its failures are listed under this
+/// id.
+pub fn job_of(table: &str) -> JobId {
+    JobId::named(&format!("~plimsoll.tables\0{table}"))
+}
+
+/// The keys under which the database remembers the table with this name.
+#[doc(hidden)]
+pub fn keys_of(table: &str) -> [Key; 4] {
+    let job = job_of(table);
+    [TABLES.key(table), INDEXES.key(table), job.job_key(), job.failure_key()]
+}
+
+/// The indexes that writes must maintain; `None` unless the table is registered with some.
+pub(super) fn indexes_of(evaluation: &Evaluation<'_>, table: &'static str) -> Option<Rc<[IndexState]>> {
+    if is_same_name(evaluation.unindexed.get().as_bytes(), table.as_bytes()) {
+        return None;
+    }
+    let known = &mut evaluation.recent.borrow_mut().indexes;
+    if known.as_ref().is_none_or(|(known, _)| *known != table) {
+        let Some(stored) = evaluation.catalog(&indexes_key(table)) else {
+            evaluation.unindexed.set(table);
+            return None;
+        };
+        *known = Some((table, decode_indexes(&stored)?));
+    }
+    known.as_ref().map(|(_, indexes)| Rc::clone(indexes))
+}
+
+/// The key of a table's list of indexes. It is too long to lie in place, so a thread keeps the last
+/// ones that it has made.
+fn indexes_key(table: &'static str) -> Key {
+    const KEPT: usize = 16;
+    thread_local! {
+        static MADE: RefCell<Vec<(&'static str, Key)>> = const { RefCell::new(Vec::new()) };
+    }
+    MADE.with_borrow_mut(|made| {
+        if let Some((_, key)) = made.iter().find(|(known, _)| std::ptr::eq(*known, table)) {
+            return key.clone();
+        }
+        // The name of a table has no zero byte, so its encoding only gains an end.
+        let key = Key::joined([INDEXES_PREFIX, table.as_bytes(), &[0, 0]]);
+        made.truncate(KEPT - 1);
+        made.insert(0, (table, key.clone()));
+        key
+    })
+}
+
+/// Every write and lookup needs this row, so a thread remembers the last ones that it has decoded.
+pub(super) fn decode_indexes(stored: &Value) -> Option<Rc<[IndexState]>> {
+    const KEPT: usize = 16;
+    thread_local! {
+        static DECODED: RefCell<Vec<(Value, Rc<[IndexState]>)>> = const { RefCell::new(Vec::new()) };
+    }
+    let decode = || decode_value::<Vec<IndexState>>(stored).ok().map(Rc::from);
+    if !codec::takes_shortcuts() {
+        return decode();
+    }
+    DECODED.with_borrow_mut(|decoded| {
+        if let Some((_, indexes)) = decoded.iter().find(|(known, _)| known == stored) {
+            return Some(Rc::clone(indexes));
+        }
+        let indexes = decode()?;
+        decoded.truncate(KEPT - 1);
+        decoded.insert(0, (stored.clone(), Rc::clone(&indexes)));
+        Some(indexes)
+    })
+}
+
+/// The version of an index, or why it cannot be read.
+pub(super) fn ready_version(indexes: Option<&[IndexState]>, index: &str) -> Result<u32, &'static str> {
+    match indexes.unwrap_or_default().iter().find(|state| state.name == index) {
+        Some(state) if state.is_ready => Ok(state.version),
+        Some(_) => Err("its build has not finished, or has failed; the catalog says which"),
+        None => Err("the catalog does not have it; declare it, and register the table"),
+    }
+}
+
+pub(super) fn is_registered(evaluation: &Evaluation<'_>, table: &str) -> bool {
+    evaluation.catalog(&TABLES.key(table)).is_some()
+}
+
+pub(super) fn state_of(evaluation: &Evaluation<'_>, table: &str) -> Option<TableState> {
+    decode_value(&evaluation.catalog(&TABLES.key(table))?).ok()
+}
+
+/// Whether a lookup waits for an index that is not ready. From level 5 on it also waits for one
+/// that has failed, whose build is repeated once the rows are corrected.
+pub(super) fn is_awaited(evaluation: &Evaluation<'_>, table: &str, index: &str) -> bool {
+    state_of(evaluation, table).is_some_and(|state| {
+        (state.building.is_some() || codec::is_revised()) && state.indexes.iter().any(|known| known.name == index)
+    })
+}

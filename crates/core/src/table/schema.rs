@@ -1,0 +1,160 @@
+//! What the catalog knows of a table from level 4 on.
+//!
+//! Clients of 0.2.0 refuse a [`TableState`] with more fields, so this is stored as its first
+//! sample. Those of 0.3.0 refuse a [`Schema`] with more, so the [`Lineage`] is the second.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::catalog::{MigrationState, TableState, indexes_of, state_of};
+use crate::codec;
+use crate::key::Value;
+use crate::thunk::Evaluation;
+
+const MARKER: &[u8] = b"\xffschema\xff";
+const LINEAGE_MARKER: &[u8] = b"\xfflineage\xff";
+
+/// What a definition says of its types.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Types {
+    /// The outline of the rows' type, and the table's version.
+    pub(super) outline: (u64, u32),
+    /// The version of each earlier type.
+    pub(super) conversions: Vec<u32>,
+    pub(super) key_fields: Vec<String>,
+    /// The type and the fields of the keys of each index.
+    pub(super) index_keys: BTreeMap<String, (Vec<u8>, Vec<String>)>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Schema {
+    /// The version of the thunk that maintains the table.
+    pub(super) definition: u32,
+    pub(super) types: Types,
+    /// The outlines since the last rename or conversion, the oldest first. The table can return to
+    /// each.
+    pub(super) history: Vec<(u64, u32)>,
+    /// Samples of the types that were rolled back, as long as rows may still have them.
+    pub(super) abandoned: Vec<Value>,
+    /// Whether the present outline is a new one that has not passed its check yet.
+    pub(super) is_on_trial: bool,
+    /// Whether the check has found rows to rewrite, and whether that ends the history.
+    pub(super) is_outdated: bool,
+    pub(super) is_one_way: bool,
+    /// Whether rows were rewritten in that way since the conversions last changed.
+    pub(super) has_converted: bool,
+    /// Whether the build only fills indexes that began empty, for rows that are known to be right.
+    pub(super) is_filling: bool,
+    /// Whether the build is in its last pass.
+    pub(super) is_rewriting: bool,
+    /// The build of the program that has checked all rows last, if their type is opaque.
+    pub(super) checked_by: u64,
+    /// Unfinished migrations that the present definition lacks.
+    pub(super) suspended: Vec<MigrationState>,
+}
+
+impl Schema {
+    pub(super) fn of(state: &TableState) -> Option<Self> {
+        codec::decode_value(&Value::new(state.samples.first()?.as_bytes().strip_prefix(MARKER)?)).ok()
+    }
+
+    pub(super) fn end_history(&mut self) {
+        (self.history, self.has_converted) = (vec![self.types.outline], true);
+    }
+
+    pub(super) fn is_rolled_back(&self) -> bool {
+        self.history.last() != Some(&self.types.outline)
+    }
+}
+
+/// What the catalog knows from level 5 on. It is stored only if it says anything.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Lineage {
+    /// The outline of each earlier type; `None` without any, or if level 4 has declared them.
+    pub(super) conversions: Option<Vec<u64>>,
+    /// Whether the present type had written rows before a conversion into it was added. Until the
+    /// build ends, a row that it may have written must not be changed by the conversion.
+    pub(super) has_present_type: bool,
+    /// The indexes that were ready once, and have been dropped or are built again.
+    pub(super) lapsed_indexes: BTreeSet<String>,
+}
+
+impl Lineage {
+    pub(super) fn of(state: &TableState) -> Option<Self> {
+        let bytes = state.samples.get(1)?.as_bytes().strip_prefix(LINEAGE_MARKER)?;
+        // Fields of later releases are skipped.
+        Some(codec::decode_row(&Value::new(bytes), codec::Unknown::Survey).ok()?.0)
+    }
+}
+
+/// Whether an index that was ready before still lacks the entries of some rows.
+pub(super) fn is_being_refilled(evaluation: &Evaluation<'_>, table: &'static str, index: &str) -> bool {
+    if indexes_of(evaluation, table).is_none_or(|all| all.iter().all(|one| one.is_ready || one.name != index)) {
+        return false;
+    }
+    let filling = state_of(evaluation, table).filter(|state| state.building.is_some() && !state.is_cleaning);
+    filling
+        .as_ref()
+        .and_then(Lineage::of)
+        .is_some_and(|lineage| lineage.lapsed_indexes.contains(index))
+}
+
+/// What the catalog knows of the rows that are checked.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Evidence {
+    /// The type is new, and no rollback.
+    pub(super) is_on_trial: bool,
+    /// See [`Lineage::has_present_type`].
+    pub(super) has_present_type: bool,
+}
+
+/// A table's row of the catalog, unpacked.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Entry {
+    pub(super) state: TableState,
+    /// `None` below level 4.
+    pub(super) schema: Option<Schema>,
+    pub(super) lineage: Lineage,
+}
+
+impl Entry {
+    pub(super) fn is_filling(&self) -> bool {
+        self.state.building.is_some() && self.schema.as_ref().is_some_and(|schema| schema.is_filling)
+    }
+
+    pub(super) fn evidence(&self) -> Evidence {
+        Evidence {
+            is_on_trial: self.schema.as_ref().is_some_and(|schema| schema.is_on_trial),
+            has_present_type: self.lineage.has_present_type,
+        }
+    }
+
+    pub(super) fn unpack(mut state: TableState) -> Self {
+        let (schema, lineage) = (Schema::of(&state), Lineage::of(&state));
+        state
+            .samples
+            .drain(..usize::from(schema.is_some()) + usize::from(lineage.is_some()));
+        let lineage = lineage.unwrap_or_default();
+        Self { state, schema, lineage }
+    }
+
+    pub(super) fn pack(&self) -> TableState {
+        let mut state = self.state.clone();
+        if self.lineage != Lineage::default() {
+            let encoded = codec::encode_row(&self.lineage, &[], 1).expect("a lineage is short");
+            state
+                .samples
+                .insert(0, Value::new([LINEAGE_MARKER, encoded.as_bytes()].concat()));
+        }
+        if let Some(schema) = &self.schema {
+            let encoded = codec::encode_row(schema, &[], 1).expect("a schema is short");
+            state
+                .samples
+                .insert(0, Value::new([MARKER, encoded.as_bytes()].concat()));
+        }
+        state
+    }
+}

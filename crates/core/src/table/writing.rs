@@ -1,0 +1,427 @@
+//! Writes a row together with its index entries.
+//!
+//! A stored row lists the entries that it has, and each entry names its row. So entries are removed
+//! whatever rule made them, and never another row's. Rows of the release before have no such list:
+//! the rule says which entries they may have. See `docs/internals/storage.md#rows`.
+
+use smallvec::SmallVec;
+
+use super::catalog::{self, IndexState};
+use super::entries::{Entry, Index, IndexEntries, Kind};
+use super::recent::Rule;
+use super::remembered::Remembered;
+use super::schema;
+
+use crate::codec::{self, Annexed, NewRow, without_annex};
+use crate::key::{Key, Value};
+use crate::thunk::Evaluation;
+use crate::time::Hlc;
+use crate::transaction::Abort;
+
+/// Whether a row is written as the release before did. No record of that release has met a row with
+/// an annex, so such a row is always written in the present way.
+#[inline]
+pub(super) fn is_legacy(evaluation: &Evaluation<'_>, stored: Option<&Value>) -> bool {
+    evaluation.is_bare() && stored.is_none_or(|stored| Annexed::of(stored.as_bytes()).is_none())
+}
+
+/// The key of the row to which a stored entry belongs, if it says so.
+#[inline]
+pub fn owner_of(entry: &Value) -> Option<Key> {
+    Annexed::of(entry.as_bytes())?.links().next()
+}
+
+/// Adds entries to a stored row and leaves its others alone. Returns `false`, without a write, if
+/// the row needs a [repair](Writer::repair) instead.
+pub(super) fn link(
+    evaluation: &mut Evaluation<'_>,
+    (row, stored): (&Key, &Value),
+    entries: IndexEntries,
+) -> Result<bool, Abort> {
+    let Some(annexed) =
+        Annexed::of(stored.as_bytes()).filter(|annexed| annexed.expiry == entries.end() && entries.fault.is_none())
+    else {
+        return Ok(false);
+    };
+    let mut links = SmallVec::<[Key; 4]>::from_iter(annexed.links());
+    let mut writes = SmallVec::<[(Key, Value); 2]>::new();
+    let all = entries.iter().map(|(key, entry)| (Key::new(key), entry));
+    for (key, entry) in all.filter(|(key, _)| !links.contains(key)) {
+        let is_free = entry.kind == Kind::Plain || entry.kind == Kind::Unique && evaluation.get(&key)?.is_none();
+        let Some(value) = entry.linked(annexed.expiry, row).filter(|_| is_free) else {
+            return Ok(false);
+        };
+        writes.push((key, value));
+    }
+    if !writes.is_empty() {
+        links.extend(writes.iter().map(|(key, _)| key.clone()));
+        links.sort_unstable();
+        evaluation.put(row, annexed.with(annexed.expiry, &links))?;
+    }
+    writes
+        .into_iter()
+        .try_for_each(|(key, value)| evaluation.put(&key, value))
+        .map(|()| true)
+}
+
+/// What a write needs to know of a table.
+pub(super) struct Writer<'a> {
+    pub(super) table: &'static str,
+    pub(super) declared: &'static [Index],
+    /// The table's own rule, or else the one that the transaction remembers for it.
+    pub(super) own: Option<&'a dyn Rule>,
+    pub(super) remembered: Option<Remembered>,
+}
+
+/// A stored row, whose annex is parsed once.
+pub(super) struct Stored<'a> {
+    pub(super) value: &'a Value,
+    pub(super) annex: Option<Annexed<'a>>,
+}
+
+impl<'a> Stored<'a> {
+    #[inline]
+    pub(super) fn of(value: &'a Value) -> Self {
+        let annex = Annexed::of(value.as_bytes());
+        Self { value, annex }
+    }
+}
+
+/// The row that is replaced.
+#[derive(Default)]
+struct Before<'a> {
+    by_rule: IndexEntries,
+    /// It lists the row's entries.
+    annex: Option<&'a Annexed<'a>>,
+}
+
+/// Writes of entries; `None` deletes one.
+type Changes = SmallVec<[(Key, Option<Value>); 4]>;
+
+/// One write, while its entries are checked.
+struct Write<'a> {
+    row: &'a Key,
+    before: &'a Before<'a>,
+    expiry: Option<Hlc>,
+    /// Whether every entry is looked at, and a duplicate that the row already was is an error.
+    is_repair: bool,
+}
+
+/// What to do about one entry of the new row.
+enum Step {
+    Put(Value),
+    /// It is stored as it should be.
+    Keep,
+    /// The row goes on without it.
+    Lack,
+}
+
+impl Writer<'_> {
+    /// `None` for a table without entries.
+    #[inline]
+    pub(super) fn rule(&self) -> Option<&dyn Rule> {
+        self.own
+            .or(self.remembered.as_ref().map(|remembered| remembered as &dyn Rule))
+    }
+
+    /// Whether a row can be replaced like any value, because neither the table nor the catalog nor
+    /// the row itself knows of entries.
+    #[inline]
+    pub(super) fn has_no_entries(&self, evaluation: &Evaluation<'_>, before: Option<&Stored<'_>>) -> bool {
+        let has_links = |before: &Stored<'_>| before.annex.as_ref().is_some_and(Annexed::has_links);
+        self.rule().is_none()
+            && codec::takes_shortcuts()
+            && !before.is_some_and(has_links)
+            && catalog::indexes_of(evaluation, self.table).is_none()
+    }
+
+    /// Replaces the row `before` by `after`, which has these `entries`, or deletes it. After an
+    /// error nothing was written.
+    #[inline]
+    pub(super) fn write(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        row: &Key,
+        before: Option<&Stored<'_>>,
+        after: Option<NewRow<'_>>,
+        entries: &mut IndexEntries,
+    ) -> Result<(), Abort> {
+        self.replace(evaluation, row, before, (after, entries), false)
+    }
+
+    /// Writes whatever is missing or outdated of a stored row, whose value is to be `value`, and of
+    /// its entries.
+    pub(super) fn repair(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        row: &Key,
+        value: Value,
+        mut entries: IndexEntries,
+    ) -> Result<(), Abort> {
+        let before = evaluation.with_expired(|evaluation| evaluation.peek(row));
+        let before = before.as_ref().map(Stored::of);
+        self.replace(
+            evaluation,
+            row,
+            before.as_ref(),
+            (Some(value.into()), &mut entries),
+            true,
+        )
+    }
+
+    fn replace(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        row: &Key,
+        stored: Option<&Stored<'_>>,
+        (value, entries): (Option<NewRow<'_>>, &mut IndexEntries),
+        is_repair: bool,
+    ) -> Result<(), Abort> {
+        let before = self.before(evaluation, row, stored);
+        if let Some(fault) = entries.fault.take() {
+            return Err(*fault);
+        }
+        let are_ready = self.keep_maintained(evaluation, entries, &before)?;
+        if (!are_ready || evaluation.shared_indexes.is_some()) && !is_repair && codec::is_revised() {
+            self.await_unique(evaluation, entries, &before, are_ready)?;
+        }
+        let has_end = || entries.values().any(|entry| entry.kind == Kind::End);
+        // A row without an annex cannot say when it expires, and its entries must not go without
+        // it.
+        let expiry = entries
+            .end()
+            .filter(|_| has_end() && value.as_ref().is_some_and(NewRow::has_annex));
+        let write = Write {
+            row,
+            before: &before,
+            expiry,
+            is_repair,
+        };
+        let mut changes = Changes::new();
+        if !(codec::takes_shortcuts() && write.keeps_all(entries)) {
+            write.plan(evaluation, entries, self.rule(), &mut changes)?;
+        }
+        match value.map(|value| value.linked(expiry, entries.iter().map(|(key, _)| key))) {
+            Some(value) if is_repair && stored.is_some_and(|stored| *stored.value == value) => {}
+            Some(value) => evaluation.put(row, value)?,
+            None => evaluation.delete(row)?,
+        }
+        changes.iter_mut().try_for_each(|(key, value)| match value.take() {
+            Some(value) => evaluation.put(key, value),
+            None => evaluation.delete(key),
+        })
+    }
+
+    /// A row of another type has no entries by the rule. It must still be possible to replace it.
+    fn before<'s>(&self, evaluation: &mut Evaluation<'_>, row: &Key, stored: Option<&'s Stored<'s>>) -> Before<'s> {
+        let Some(stored) = stored else { return Before::default() };
+        Before {
+            by_rule: self
+                .rule()
+                .map(|rule| evaluation.recent.get_mut().entries_of(rule, row, stored.value))
+                .unwrap_or_default(),
+            annex: stored.annex.as_ref(),
+        }
+    }
+
+    /// Makes the call wait if it claims a new key in a unique index that is built again. The
+    /// program relies on that index, and a row that the build has not reached may hold the key.
+    #[inline(never)]
+    fn await_unique(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        entries: &IndexEntries,
+        before: &Before<'_>,
+        are_ready: bool,
+    ) -> Result<(), Abort> {
+        let awaited = entries.iter().find(|(key, entry)| {
+            let shared = evaluation.shared_indexes.as_deref().unwrap_or_default().iter();
+            let others = shared.filter(|(index, table)| *index == entry.index && *table != self.table);
+            let mut tables = others
+                .map(|(_, table)| *table)
+                .chain((!are_ready).then_some(self.table));
+            entry.kind == Kind::Unique
+                && !before.by_rule.has(key)
+                && tables.any(|table| schema::is_being_refilled(evaluation, table, entry.index))
+        });
+        let Some((_, entry)) = awaited else { return Ok(()) };
+        // A thunk may take any error of a write to mean that the key is taken.
+        Err(evaluation.fail(Abort::Void {
+            index: Some(entry.index.to_owned()),
+            unclaimed: None,
+        }))
+    }
+
+    /// Keeps the entries of those indexes that the catalog has. So a node whose program adds an
+    /// index writes the same as the others, until all have that program. Returns whether those
+    /// indexes are all ready.
+    fn keep_maintained(
+        &self,
+        evaluation: &Evaluation<'_>,
+        entries: &mut IndexEntries,
+        before: &Before<'_>,
+    ) -> Result<bool, Abort> {
+        let table = self.table;
+        let is_declared = |entry: &Entry| self.declared.iter().any(|declared| entry.is_in(declared.name));
+        let undeclared = entries.values().find(|entry| !is_declared(entry));
+        if let Some(Entry { index, .. }) = undeclared.filter(|_| !self.declared.is_empty()) {
+            return Err(Abort::Malformed(format!(
+                "table {table} keeps entries in {index}; add that index to `declaring`"
+            )));
+        }
+        entries.retain(|entry| entry.kind != Kind::Wrapped);
+        let has_entries = || before.annex.is_some_and(Annexed::has_links);
+        let maintained = match catalog::indexes_of(evaluation, table) {
+            Some(maintained) => maintained,
+            None if self.rule().is_some() && self.declared.is_empty() || self.rule().is_none() && !has_entries() => {
+                return Ok(true);
+            }
+            None if catalog::is_registered(evaluation, table) => [].into(),
+            None if self.rule().is_some() => return Ok(true),
+            None => {
+                return Err(Abort::Malformed(format!(
+                    "a row of table {table} has index entries, which this write would bypass; write through the \
+                     indexed table, or register the table without indexes to drop them"
+                )));
+            }
+        };
+        let is_known = |state: &&IndexState| self.declared.iter().any(|index| state.is(index));
+        if let Some(IndexState { name, version, .. }) = maintained.iter().find(|state| !is_known(state)) {
+            return Err(Abort::Malformed(format!(
+                "table {table} has version {version} of the index {name}, which this write would bypass; use the \
+                 definition of the table that is registered"
+            )));
+        }
+        // All entries are in declared indexes, and as a rule all of those are maintained.
+        if self.declared.is_empty() || maintained.len() < self.declared.len() {
+            entries.retain(|entry| maintained.iter().any(|state| entry.is_in(&state.name)));
+        }
+        Ok(maintained.iter().all(|state| state.is_ready))
+    }
+}
+
+impl Write<'_> {
+    /// Whether the row had exactly these entries by the rule, lists exactly these, and keeps its
+    /// expiry. Then [`plan`](Self::plan) would read nothing and change nothing.
+    #[inline]
+    fn keeps_all(&self, entries: &IndexEntries) -> bool {
+        let Before { by_rule, annex } = self.before;
+        let Some(annex) = annex.filter(|annex| annex.expiry == self.expiry && !self.is_repair) else {
+            return false;
+        };
+        let (mut links, mut old) = (annex.link_bytes(), by_rule.iter());
+        let is_kept = |entry @ (key, _)| links.next() == Some(key) && old.next() == Some(entry);
+        entries.iter().all(is_kept) && links.next().is_none()
+    }
+
+    /// Collects the writes of entries, and leaves only those `entries` that the row is to list.
+    #[inline(never)]
+    fn plan(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        entries: &mut IndexEntries,
+        rule: Option<&dyn Rule>,
+        changes: &mut Changes,
+    ) -> Result<(), Abort> {
+        self.plan_removals(evaluation, entries, changes)?;
+        let mut lacking = Vec::new();
+        for (key, entry) in entries.iter() {
+            let key = Key::new(key);
+            match self.step(evaluation, &key, entry, rule)? {
+                Step::Put(value) => changes.push((key, Some(value))),
+                Step::Keep => {}
+                Step::Lack => lacking.push(key),
+            }
+        }
+        lacking.iter().for_each(|key| entries.remove(key.as_bytes()));
+        Ok(())
+    }
+
+    /// Collects the deletions of the entries that the row had and is not to have.
+    fn plan_removals(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        entries: &IndexEntries,
+        changes: &mut Changes,
+    ) -> Result<(), Abort> {
+        let Before { by_rule, annex } = self.before;
+        let is_gone = |key: &&[u8]| !entries.has(key);
+        let gone: Vec<_> = match annex {
+            Some(annex) => annex.link_bytes().filter(is_gone).collect(),
+            None => by_rule.iter().map(|(key, _)| key).filter(is_gone).collect(),
+        };
+        for key in gone {
+            let (old, key) = (by_rule.get(key), Key::new(key));
+            let is_own = |found: Value| match owner_of(&found) {
+                Some(owner) => owner == *self.row,
+                None => old.is_none_or(|old| old.has_value_of(&found)),
+            };
+            if old.is_some_and(|old| old.kind != Kind::Unique) || evaluation.get(&key)?.is_none_or(is_own) {
+                changes.push((key, None));
+            }
+        }
+        Ok(())
+    }
+
+    fn step(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        key: &Key,
+        entry: &Entry,
+        rule: Option<&dyn Rule>,
+    ) -> Result<Step, Abort> {
+        let Before { by_rule, annex } = self.before;
+        let old = by_rule.get(key.as_bytes());
+        let is_listed = annex.map(|annex| annex.link_bytes().any(|link| link == key.as_bytes()));
+        if old == Some(entry) && !self.is_repair {
+            match is_listed {
+                Some(true) if annex.and_then(|annex| annex.expiry) == self.expiry => return Ok(Step::Keep),
+                // A thunk need not declare the entries that it leaves as they are.
+                None if !evaluation.may_write(key) => return Ok(Step::Keep),
+                Some(false) if !evaluation.may_write(key) => return Ok(Step::Lack),
+                _ => {}
+            }
+        }
+        let value = entry.linked(self.expiry, self.row).unwrap_or_else(|| entry.value());
+        let is_unique = entry.kind == Kind::Unique;
+        let found = if is_unique || self.is_repair {
+            evaluation.get(key)?
+        } else {
+            None
+        };
+        let is_free = match &found {
+            Some(found) if *found == value => return Ok(Step::Keep),
+            Some(found) if is_unique => match owner_of(found) {
+                Some(owner) => owner == *self.row || !still_has(evaluation, &owner, key, rule)?,
+                // An empty value does not say whose the entry is.
+                None if without_annex(found.as_bytes()).is_empty() => old.is_some(),
+                None => entry.has_value_of(found) || old.is_some_and(|old| old.has_value_of(found)),
+            },
+            _ => true,
+        };
+        match is_free {
+            true => Ok(Step::Put(value)),
+            // The row was a duplicate before the index existed, and gets no worse.
+            false if old.is_some() && !self.is_repair => Ok(Step::Lack),
+            false => Err(entry.taken_in_words(key)),
+        }
+    }
+}
+
+/// Whether the present rule gives the row `owner` this entry, as far as the thunk may look. An
+/// entry of an earlier rule, or of a row that a raw write has removed, is in nobody's way.
+fn still_has(
+    evaluation: &mut Evaluation<'_>,
+    owner: &Key,
+    entry: &Key,
+    rule: Option<&dyn Rule>,
+) -> Result<bool, Abort> {
+    let Some(rule) = rule.filter(|_| evaluation.may_write(owner) || evaluation.has_discovered()) else {
+        return Ok(true);
+    };
+    let has = |row: Value| {
+        rule.entries_of(owner, &row)
+            .map_or(true, |entries| entries.has(entry.as_bytes()))
+    };
+    Ok(evaluation.get(owner)?.is_some_and(has))
+}

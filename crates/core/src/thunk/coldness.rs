@@ -1,0 +1,69 @@
+//! Whether a query function has lately waited for the disk.
+//!
+//! A function cannot be stopped at a cold read, so it waits where it runs. To spare callers'
+//! threads further waits, its next calls start on the pool.
+
+use std::cell::Cell;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+/// After so many runs in a row without a wait, a function runs on its callers' threads again.
+const WARM_RUNS: u32 = 16;
+
+thread_local! {
+    /// How often this thread has waited for the disk.
+    static WAITS: Cell<u32> = const { Cell::new(0) };
+}
+
+pub fn note_wait() {
+    WAITS.set(WAITS.get().wrapping_add(1));
+}
+
+#[inline(always)]
+fn waits() -> u32 {
+    WAITS.try_with(Cell::get).unwrap_or(0)
+}
+
+#[derive(Debug, Default)]
+pub struct Coldness {
+    warm_runs_needed: AtomicU32,
+}
+
+impl Coldness {
+    #[inline]
+    pub fn is_cold(&self) -> bool {
+        self.warm_runs_needed.load(Ordering::Relaxed) > 0
+    }
+
+    /// Makes one run of the function, and notes whether it has waited.
+    #[inline]
+    pub fn observe<T>(&self, run: impl FnOnce() -> T) -> T {
+        let before = waits();
+        let result = run();
+        let needed = &self.warm_runs_needed;
+        if waits() != before {
+            needed.store(WARM_RUNS, Ordering::Relaxed);
+        } else {
+            let _ = needed.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |needed| needed.checked_sub(1));
+        }
+        result
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_function_that_has_waited_is_cold_until_its_runs_stop_waiting() {
+        let coldness = Coldness::default();
+        note_wait();
+        coldness.observe(|| ());
+        assert!(!coldness.is_cold(), "the wait was another function's");
+        coldness.observe(note_wait);
+        for _ in 0..WARM_RUNS {
+            assert!(coldness.is_cold());
+            coldness.observe(|| ());
+        }
+        assert!(!coldness.is_cold());
+    }
+}

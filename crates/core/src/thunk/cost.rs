@@ -1,0 +1,150 @@
+//! The cost of an evaluation, and its bound.
+//!
+//! Every replica evaluates every transaction, one after the other. So a transaction that takes long
+//! delays all others on every replica. The cost is the number of bytes that are touched, not a
+//! time, so it is the same on every replica. Tests: `tests/thunks/cost.rs`.
+
+use std::collections::BTreeMap;
+
+use super::view::{Portion, View};
+use crate::key::{Direction, Key, KeyRange, Value};
+use crate::limits::{ACCESS_COST, ENTRY_COST, EVALUATION_COST_MAX};
+use crate::transaction::{Abort, Outcome, Versioned};
+
+/// How much of a range is read before its cost is counted. The entry that fills the page may exceed
+/// these bytes by the greatest length of an entry.
+const PAGE: Portion = Portion {
+    entries: 256,
+    bytes: 256 << 10,
+};
+
+/// What an evaluation did.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Effects {
+    /// The transaction's outcome.
+    pub outcome: Outcome,
+    /// What the transaction wrote; `None` deletes the key. Empty if it aborted.
+    pub writes: BTreeMap<Key, Option<Value>>,
+    /// The bytes that the transaction touched, as [`EVALUATION_COST_MAX`] counts them.
+    pub cost: u64,
+}
+
+impl Effects {
+    pub(super) fn abort(&self) -> Option<&Abort> {
+        match &self.outcome {
+            Outcome::Committed(_) => None,
+            Outcome::Aborted(abort) => Some(abort),
+        }
+    }
+
+    /// The effects of a record that its build does not run.
+    pub fn void() -> Self {
+        Self::aborted(
+            Abort::Void {
+                index: None,
+                unclaimed: None,
+            },
+            0,
+        )
+    }
+
+    /// The effects of a transaction that aborted after it touched `cost` bytes.
+    pub fn aborted(abort: Abort, cost: u64) -> Self {
+        Self {
+            outcome: Outcome::Aborted(abort.within_bounds()),
+            writes: BTreeMap::new(),
+            cost,
+        }
+    }
+}
+
+/// A snapshot that counts the bytes that are read from it.
+pub(super) struct Metered<'a> {
+    pub(super) view: &'a dyn View,
+    cost: u64,
+    pub(super) limit: u64,
+}
+
+impl<'a> Metered<'a> {
+    /// A snapshot over `view`, where `cost` bytes were touched before.
+    pub(super) fn new(view: &'a dyn View, cost: u64) -> Self {
+        Self {
+            view,
+            cost,
+            limit: EVALUATION_COST_MAX,
+        }
+    }
+
+    /// The bytes touched so far.
+    pub(super) fn cost(&self) -> u64 {
+        self.cost
+    }
+
+    /// Counts `bytes` more touched bytes. If there are now too many, it returns
+    /// [`Abort::TooCostly`], and so does every later call.
+    #[inline]
+    pub(super) fn charge(&mut self, bytes: usize) -> Result<(), Abort> {
+        self.cost = self.cost.saturating_add(bytes as u64);
+        match self.cost > self.limit {
+            true => Err(Abort::TooCostly { limit: self.limit }),
+            false => Ok(()),
+        }
+    }
+
+    /// Reads a key like [`View::get`]. It fails like [`charge`](Metered::charge).
+    #[inline]
+    pub(super) fn get(&mut self, key: &Key) -> Result<Option<Versioned>, Abort> {
+        // This is counted before the read, so that nothing more is read once the bound is reached.
+        self.charge(ACCESS_COST)?;
+        let found = self.view.get(key);
+        self.check_wanted()?;
+        let bytes = found.as_ref().map_or(0, |found| found.value.as_bytes().len());
+        self.charge(bytes)?;
+        Ok(found)
+    }
+
+    /// Pays for a [`get`](Metered::get) that would find this again.
+    #[inline]
+    pub(super) fn pay_again(&mut self, found: Option<&Value>) -> Result<(), Abort> {
+        self.charge(ACCESS_COST)?;
+        self.check_wanted()?;
+        self.charge(found.map_or(0, Value::len))
+    }
+
+    /// Scans a range like [`View::scan`]. It fails like [`charge`](Metered::charge); then at most
+    /// one page is in memory whose cost was not counted.
+    pub(super) fn scan(
+        &mut self,
+        range: &KeyRange,
+        limit: usize,
+        direction: Direction,
+    ) -> Result<Vec<(Key, Versioned)>, Abort> {
+        self.charge(ACCESS_COST)?;
+        let (mut found, mut rest) = (Vec::new(), range.clone());
+        while found.len() < limit {
+            let entries = PAGE.entries.min(limit - found.len());
+            let portion = Portion { entries, ..PAGE };
+            let mut page = self.view.scan(&rest, portion, direction);
+            self.check_wanted()?;
+            for (key, versioned) in &page {
+                self.charge(ENTRY_COST + key.as_bytes().len() + versioned.value.as_bytes().len())?;
+            }
+            let is_last = !portion.is_filled_by(&page);
+            if let Some((last, _)) = page.last().filter(|_| !is_last) {
+                rest = rest.beyond(last, direction);
+            }
+            found.append(&mut page);
+            if is_last {
+                break;
+            }
+        }
+        Ok(found)
+    }
+
+    fn check_wanted(&self) -> Result<(), Abort> {
+        match self.view.is_abandoned() {
+            true => Err(Abort::Refused("the speculative evaluation was abandoned".to_owned())),
+            false => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,661 @@
+//! The context in which a thunk is evaluated.
+//!
+//! A thunk can touch declared keys only, and sees its own writes. Time and randomness come from the
+//! transaction itself, and nested thunks have savepoints. Tests: `tests/thunks/`.
+
+mod checks;
+mod lineage;
+
+use std::any::Any;
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
+
+use rand::{Rng, SeedableRng};
+use rand_xoshiro::Xoshiro256PlusPlus;
+use uuid::Uuid;
+
+use super::access::{Access, Touch};
+use super::cost::Metered;
+use super::invocation::Invocation;
+use super::live::is_hidden;
+use super::protected;
+use super::unwind::catch;
+use super::view::Portion;
+use super::writes::Writes;
+use super::{Operator, OperatorError, Thunk, View};
+use crate::codec::{self, DecodeError, EncodeError};
+use crate::id::{GroupId, TransactionId};
+use crate::key::{Direction, INDEXES_PREFIX, Key, KeyRange, Value};
+use crate::limits::{ACCESS_COST, CALLS_NESTED_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::record::Rules;
+use crate::record::marks::Mark;
+use crate::table::recent::Recent;
+use crate::time::{Hlc, Timestamp};
+use crate::transaction::{Abort, Footprint, ThunkId, Transaction, Versioned};
+
+/// Pairs of an index and a table.
+pub(crate) type SharedIndexes = std::sync::Arc<[(&'static str, &'static str)]>;
+
+/// The context of one evaluation: what the thunk may touch, what it has written so far, and the
+/// time at which it runs.
+///
+/// An access to an undeclared key aborts the transaction, even if the thunk ignores the error.
+pub struct Evaluation<'a> {
+    view: Metered<'a>,
+    access: Access<'a>,
+    rules: Rules,
+    pub(crate) is_marked: bool,
+    thunk: ThunkId,
+    id: TransactionId,
+    now: Timestamp,
+    /// From when on the result may differ only because time has passed, as far as the thunk and the
+    /// rules of its tables say.
+    pub(super) until: Cell<Hlc>,
+    writes: Writes,
+    /// How many nested thunks are being evaluated at the moment.
+    calls: usize,
+    /// What nested thunks have overwritten, in order, so that it can be restored: the key, and the
+    /// earlier write of this transaction if there was one.
+    undo: Vec<(Key, Option<Option<Value>>)>,
+    rng: Option<Xoshiro256PlusPlus>,
+    /// Whether the thunk has looked at the id, or at what is derived from it.
+    uses_id: Cell<bool>,
+    /// How many jobs were scheduled so far.
+    jobs: u32,
+    lineage: Option<Box<lineage::Lineage>>,
+    /// The owner of the first key that was touched, which gets the jobs (P-10).
+    near: OnceCell<Option<GroupId>>,
+    /// Whether Plimsoll's own code runs, which may write protected keys.
+    is_privileged: bool,
+    /// What the tables remember during this evaluation.
+    pub(crate) tables: Option<Box<dyn Any>>,
+    /// The indexes that several tables of the program share, once with each of those.
+    pub(crate) shared_indexes: Option<SharedIndexes>,
+    /// The last table that was found to have no indexes in the catalog.
+    pub(crate) unindexed: Cell<&'static str>,
+    pub(crate) recent: RefCell<Recent>,
+    /// The last stored values that were read. A write looks at the row that it replaces, which is
+    /// mostly one of these.
+    last_read: [Option<(Key, Option<Value>)>; 2],
+    /// The first undeclared access, oversized value, call that was too deep, or cost above the
+    /// bound. The transaction aborts with it, whatever the thunk returns.
+    fault: Option<Abort>,
+}
+
+impl<'a> Evaluation<'a> {
+    /// The context of `transaction` at `now`, over the snapshot just below.
+    #[deprecated(since = "0.2.0", note = "use `Registry::evaluate`")]
+    pub fn new(transaction: &'a Transaction, now: Timestamp, view: &'a dyn View) -> Self {
+        let invocation = Invocation {
+            is_tentative: true,
+            id: transaction.id,
+            thunk: &transaction.thunk,
+            arguments: &transaction.arguments,
+            now,
+            rules: Rules::Bare,
+            cost: 0,
+            run: None,
+            next_batch: None,
+            is_marked: super::build::Build::of(transaction).is_some(),
+        };
+        Self::of(
+            &invocation,
+            Access::Declared(&transaction.footprint),
+            Metered::new(view, 0),
+        )
+    }
+
+    /// The context of an invocation, over the snapshot just below its timestamp.
+    #[inline]
+    pub(super) fn of(invocation: &Invocation<'_>, access: Access<'a>, view: Metered<'a>) -> Self {
+        Self {
+            view,
+            access,
+            rules: invocation.rules,
+            is_marked: invocation.is_marked,
+            thunk: invocation.thunk.clone(),
+            id: invocation.id,
+            now: invocation.now,
+            until: Cell::new(Hlc::MAX),
+            writes: Writes::default(),
+            calls: 0,
+            undo: Vec::new(),
+            rng: None,
+            uses_id: Cell::new(false),
+            jobs: 0,
+            lineage: None,
+            near: OnceCell::new(),
+            is_privileged: false,
+            tables: None,
+            shared_indexes: None,
+            unindexed: Cell::new(""),
+            recent: RefCell::default(),
+            last_read: [None, None],
+            fault: None,
+        }
+    }
+
+    /// The transaction's timestamp. A thunk has no other time.
+    pub fn now(&self) -> Timestamp {
+        self.until.set(self.now.hlc);
+        self.now
+    }
+
+    /// Whether a row that expires at `end` is seen.
+    #[inline]
+    pub(crate) fn sees(&self, end: Option<Hlc>) -> bool {
+        let Some(end) = end else { return true };
+        if self.now.hlc < end {
+            self.until.set(self.until.get().min(end));
+        }
+        self.now.hlc < end
+    }
+
+    pub(super) fn is_query(&self) -> bool {
+        matches!(self.access, Access::Reading)
+    }
+
+    /// Stored entries, for a transaction that may read everything and has not written in `range`.
+    pub(crate) fn portion(&mut self, range: &KeyRange, portion: Portion) -> Result<Vec<(Key, Versioned)>, Abort> {
+        let found = self.view.view.scan(range, portion, Direction::Forward);
+        self.charge(ACCESS_COST + found.iter().map(Portion::bytes_of).sum::<usize>())?;
+        Ok(found)
+    }
+
+    /// The transaction's id, as its caller knows it.
+    pub fn id(&self) -> TransactionId {
+        self.uses_id.set(true);
+        self.id
+    }
+
+    /// A random generator that is seeded by the transaction's id. It gives the same numbers on
+    /// every replica, in the order in which the thunk draws them. A nested thunk continues the
+    /// sequence of the outer one. If the nested thunk is rolled back, its numbers are not drawn
+    /// again.
+    ///
+    /// The traits with its methods are in the prelude: [`RngExt`](super::RngExt) has
+    /// `random_range`, for example.
+    ///
+    /// The generator is part of the format: xoshiro256++, with its state filled by SplitMix64 from
+    /// the 64 bits of XXH3 over the id's sixteen bytes, little-endian.
+    pub fn rng(&mut self) -> &mut Xoshiro256PlusPlus {
+        self.uses_id.set(true);
+        self.rng.get_or_insert_with(|| {
+            let seed = xxhash_rust::xxh3::xxh3_64(&self.id.as_u128().to_le_bytes());
+            Xoshiro256PlusPlus::seed_from_u64(seed)
+        })
+    }
+
+    /// A UUID (version 4) of the next sixteen bytes of [`rng`](Evaluation::rng), for naming what
+    /// the thunk creates. It is no secret: it can be predicted from the transaction's id.
+    /// A query has no id of its own, so it gets the same UUIDs in every call.
+    pub fn uuid(&mut self) -> Uuid {
+        let mut bytes = [0; 16];
+        self.rng().fill_bytes(&mut bytes);
+        uuid::Builder::from_random_bytes(bytes).into_uuid()
+    }
+
+    /// The value at `key`, including writes of this transaction. Returns `None` if there is none.
+    ///
+    /// # Errors
+    ///
+    /// The footprint does not declare `key` as read or written, and no declared range contains it.
+    pub fn get(&mut self, key: &Key) -> Result<Option<Value>, Abort> {
+        self.check(Touch::Reads(key))?;
+        match self.writes.get(key).cloned() {
+            Some(written) => {
+                let bytes = written.as_ref().map_or(0, |value| value.as_bytes().len());
+                self.charge(ACCESS_COST + bytes)?;
+                Ok(written.filter(|value| !self.hides(key, value)))
+            }
+            // A write of a row reads it again, and pays for that.
+            None if self.last_read[0].as_ref().is_some_and(|(read, _)| read == key) => {
+                let found = self.last_read[0].as_ref().and_then(|(_, found)| found.clone());
+                let paid = self.view.pay_again(found.as_ref());
+                paid.map(|()| found).map_err(|abort| self.fail(abort))
+            }
+            None => {
+                let found = self.stored(key)?.map(|versioned| versioned.value);
+                if codec::takes_shortcuts() {
+                    self.last_read.swap(0, 1);
+                    self.last_read[0] = Some((key.clone(), found.clone()));
+                }
+                Ok(found)
+            }
+        }
+    }
+
+    /// The timestamp of the transaction that wrote the stored value at `key`. Writes of this
+    /// transaction do not change it. Returns `None` if no value is stored.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`get`](Evaluation::get).
+    pub fn version(&mut self, key: &Key) -> Result<Option<Timestamp>, Abort> {
+        self.check(Touch::Reads(key))?;
+        Ok(self.stored(key)?.map(|versioned| versioned.timestamp))
+    }
+
+    /// The first `limit` entries of `range` in this direction, including writes of this
+    /// transaction.
+    ///
+    /// # Errors
+    ///
+    /// No single declared range covers `range`. Several declared ranges that cover it together are
+    /// not enough.
+    pub fn scan(&mut self, range: &KeyRange, limit: usize, direction: Direction) -> Result<Vec<(Key, Value)>, Abort> {
+        match &self.access {
+            // Groups send each other all that a footprint covers, so it names no more than is
+            // needed.
+            Access::Noted(_) if self.has_groups() && self.rules != Rules::Bare && !range.start().is_system() => {
+                let found = self.entries(range, limit, direction);
+                let last = found
+                    .as_ref()
+                    .ok()
+                    .filter(|found| found.len() == limit)
+                    .and_then(|found| found.last());
+                let needed = last.and_then(|(last, _)| self.part_with_margin(range, last, direction));
+                self.check(Touch::Scans(needed.as_ref().unwrap_or(range)))?;
+                return found;
+            }
+            Access::Discovered(footprint) if !footprint.may_scan(range) => {
+                if let Some((part, _)) = range.split_by(&footprint.ranges, direction) {
+                    let found = self.entries(&part, limit, direction)?;
+                    if found.len() == limit {
+                        return Ok(found);
+                    }
+                }
+            }
+            _ => {}
+        }
+        self.check(Touch::Scans(range))?;
+        self.entries(range, limit, direction)
+    }
+
+    fn entries(&mut self, range: &KeyRange, limit: usize, direction: Direction) -> Result<Vec<(Key, Value)>, Abort> {
+        let found = self.writes.scan(&mut self.view, self.rules, (range, limit, direction));
+        found.map_err(|abort| self.fail(abort))
+    }
+
+    /// The part of `range` to note for a scan that has ended at `last`; `None` for all of it. It
+    /// has some further rows, because others may remove the first ones before the transaction runs.
+    fn part_with_margin(&self, range: &KeyRange, last: &Key, direction: Direction) -> Option<KeyRange> {
+        const MARGIN: Portion = Portion {
+            entries: 128,
+            bytes: 64 << 10,
+        };
+        let passed = range.through(last, direction);
+        if matches!(&self.access, Access::Noted(found) if found.may_scan(&passed)) {
+            return Some(passed);
+        }
+        let rest = Some(range.beyond(last, direction).of_users()).filter(|rest| !rest.is_empty())?;
+        let further = self.view.view.scan(&rest, MARGIN, direction);
+        let (last, _) = further.last().filter(|_| MARGIN.is_filled_by(&further))?;
+        // A bound of a footprint may be no longer than a key.
+        (last.as_bytes().len() < KEY_BYTES_MAX).then(|| range.through(last, direction))
+    }
+
+    /// Writes `value` to `key`.
+    ///
+    /// # Errors
+    ///
+    /// The footprint does not declare `key` as written, or the value has more than
+    /// [`VALUE_BYTES_MAX`] bytes.
+    pub fn put(&mut self, key: &Key, value: Value) -> Result<(), Abort> {
+        let bytes = value.as_bytes().len();
+        if bytes > VALUE_BYTES_MAX {
+            return Err(self.too_large(key, bytes));
+        }
+        self.write(key, Some(value))
+    }
+
+    /// Removes `key`.
+    ///
+    /// # Errors
+    ///
+    /// The footprint does not declare `key` as written.
+    pub fn delete(&mut self, key: &Key) -> Result<(), Abort> {
+        self.write(key, None)
+    }
+
+    /// Combines `operand` with the value at `key`, and writes the result.
+    ///
+    /// # Errors
+    ///
+    /// The footprint does not declare `key` as written, or the result has more than
+    /// [`VALUE_BYTES_MAX`] bytes. Or the stored value or the operand is not of the operator's type,
+    /// or a sum overflows.
+    pub fn merge(&mut self, key: &Key, operator: Operator, operand: &Value) -> Result<(), Abort> {
+        self.check(Touch::Writes(key))?;
+        let stored = self.get(key)?;
+        let both = operand.as_bytes().len() + stored.as_ref().map_or(0, |stored| stored.as_bytes().len());
+        self.charge(operator.cost_per_byte() * both)?;
+        match operator.apply(stored.as_ref(), operand) {
+            Ok(merged) => self.put(key, merged),
+            Err(OperatorError::TooLarge { bytes }) => Err(self.too_large(key, bytes)),
+            Err(error) => Err(Abort::Malformed(format!(
+                "{operator} at {key} by thunk {}: {error}",
+                self.thunk
+            ))),
+        }
+    }
+
+    /// The value at `key`, decoded from the encoding of [`put_as`](Evaluation::put_as).
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`get`](Evaluation::get), or the stored value is of another type.
+    pub fn get_as<T: serde::de::DeserializeOwned>(&mut self, key: &Key) -> Result<Option<T>, Abort> {
+        let Some(value) = self.get(key)? else { return Ok(None) };
+        codec::decode_value(&value)
+            .map(Some)
+            .map_err(|error| other_type(key, &error))
+    }
+
+    /// Encodes `value` and writes it to `key`.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`put`](Evaluation::put), or [`Abort::Malformed`] if the value could not be
+    /// read back, see [`encode_value`](codec::encode_value).
+    pub fn put_as<T: serde::Serialize + serde::de::DeserializeOwned>(
+        &mut self,
+        key: &Key,
+        value: &T,
+    ) -> Result<(), Abort> {
+        self.encoded(key, codec::encode_value(value))
+            .and_then(|value| self.put(key, value))
+    }
+
+    /// The encoding of the value for `key`, or the abort for the lack of one.
+    #[inline]
+    pub(crate) fn encoded<T>(&mut self, key: &Key, encoded: Result<T, EncodeError>) -> Result<T, Abort> {
+        match encoded {
+            Ok(value) => Ok(value),
+            Err(EncodeError::Oversized { bytes, .. }) => Err(self.too_large(key, bytes)),
+            Err(error) => Err(Abort::Malformed(format!("the value for {key}: {error}"))),
+        }
+    }
+
+    /// Evaluates another thunk within this transaction. If it aborts, its writes are undone, and
+    /// the calling thunk may continue. The nested thunk need not be registered, because it is part
+    /// of the code of the thunk that calls it.
+    ///
+    /// The nested thunk may touch what the *outer* transaction declares. Any other access aborts
+    /// the whole transaction.
+    ///
+    /// # Errors
+    ///
+    /// The nested thunk aborts or panics, or there are already [`CALLS_NESTED_MAX`] nested calls.
+    /// Too many nested calls abort the whole transaction.
+    pub fn call<T: Thunk>(&mut self, nested: &T) -> Result<T::Output, Abort> {
+        let thunk = ThunkId::of::<T>();
+        if self.calls == CALLS_NESTED_MAX {
+            let limit = CALLS_NESTED_MAX as u64;
+            return Err(self.fail(Abort::TooDeep { thunk, limit }));
+        }
+        self.charge(ACCESS_COST)?;
+        let savepoint = self.undo.len();
+        let calls = self.calls;
+        let outer = std::mem::replace(&mut self.thunk, thunk);
+        self.calls = calls + 1;
+        let result = catch(|| nested.evaluate(self));
+        self.calls = calls;
+        let nested = std::mem::replace(&mut self.thunk, outer);
+        let result = result.unwrap_or_else(|message| {
+            let thunk = nested;
+            Err(Abort::Panicked { thunk, message })
+        });
+        if result.is_err() {
+            self.roll_back(savepoint);
+        }
+        if calls == 0 {
+            self.undo.clear();
+        }
+        result
+    }
+
+    /// Restores everything that nested thunks have overwritten since `savepoint`.
+    fn roll_back(&mut self, savepoint: usize) {
+        self.recent.get_mut().forget_indexes();
+        for (key, before) in self.undo.drain(savepoint..).rev() {
+            self.writes.undo(key, before);
+        }
+    }
+
+    /// Whether this record is evaluated as the release before did.
+    #[inline]
+    pub(crate) fn is_bare(&self) -> bool {
+        self.rules == Rules::Bare
+    }
+
+    /// Whether an output that cannot be read by position is encoded like a row, and does not abort.
+    pub(super) fn has_outputs_like_rows(&self) -> bool {
+        self.rules >= Rules::Level6
+    }
+
+    /// Whether the thunk may write `key`. Unlike an access, asking does not abort the transaction.
+    pub(crate) fn may_write(&self, key: &Key) -> bool {
+        match &self.access {
+            Access::Declared(footprint) | Access::Discovered(footprint) => footprint.may_write(key),
+            Access::Within(ranges, _) => ranges.iter().any(|allowed| allowed.contains(key)),
+            Access::Noted(_) => true,
+            Access::Reading => false,
+        }
+    }
+
+    pub(super) fn has_actions(&self) -> bool {
+        self.rules >= Rules::Level5
+    }
+
+    /// Whether leases can be short, attempts are counted, and an unknown outcome keeps its action.
+    pub(crate) fn has_short_leases(&self) -> bool {
+        self.rules >= Rules::Level6
+    }
+
+    /// Whether the database has groups.
+    pub(crate) fn has_groups(&self) -> bool {
+        self.view.view.has_groups()
+    }
+
+    /// The group that owns `key`, if there are groups.
+    pub(crate) fn owner(&self, key: &Key) -> Option<GroupId> {
+        self.view.view.owner(key)
+    }
+
+    pub(crate) fn announce(&self, keys: &[Key]) {
+        self.view.view.announce(keys);
+    }
+
+    /// The group in which the transaction is open.
+    fn group(&self) -> Option<GroupId> {
+        match self.access {
+            Access::Within(_, group) => group,
+            _ => None,
+        }
+    }
+
+    /// Whether the thunk may read any key, at worst at the price of another attempt.
+    pub(crate) fn has_discovered(&self) -> bool {
+        matches!(self.access, Access::Discovered(_))
+    }
+
+    /// Does something, unless it needs a key that was not discovered. Then its writes are undone,
+    /// the transaction goes on, and this returns `false`.
+    pub(crate) fn unless_missed(&mut self, work: impl FnOnce(&mut Self) -> Result<(), Abort>) -> Result<bool, Abort> {
+        let (savepoint, calls, was_sound) = (self.undo.len(), self.calls, self.fault.is_none());
+        self.calls = calls + 1;
+        let result = work(self);
+        self.calls = calls;
+        let is_miss = |fault: &mut Abort| was_sound && matches!(fault, Abort::Undeclared { .. });
+        let has_missed = self.fault.take_if(is_miss).is_some();
+        if has_missed {
+            self.roll_back(savepoint);
+        }
+        if calls == 0 {
+            self.undo.clear();
+        }
+        if has_missed { Ok(false) } else { result.map(|()| true) }
+    }
+
+    /// A row of the catalog, at no cost. All later transactions wait for its writers.
+    pub(crate) fn catalog(&self, key: &Key) -> Option<Value> {
+        self.writes
+            .get(key)
+            .cloned()
+            .unwrap_or_else(|| self.view.view.catalog(key))
+    }
+
+    /// The value at `key`, at no cost and whatever the thunk has declared. So `key` must be one
+    /// that it may write.
+    pub(crate) fn peek(&self, key: &Key) -> Option<Value> {
+        match self.writes.get(key) {
+            Some(written) => written.clone().filter(|value| !self.hides(key, value)),
+            None => match self.last_read.iter().flatten().find(|(read, _)| read == key) {
+                Some((_, found)) => found.clone(),
+                None => self.view.view.get(key).map(|found| found.value),
+            },
+        }
+    }
+
+    /// The value that a write of `key` would replace, at no cost; `None` if it is not allowed.
+    pub(crate) fn replaced(&mut self, key: &Key) -> Result<Option<Value>, Abort> {
+        // The value may keep the thunk from the write, and groups show only the keys that were
+        // found.
+        if self.has_groups() && !self.is_bare() {
+            self.check(Touch::Writes(key))?;
+        }
+        Ok(self.may_write(key).then(|| self.peek(key)).flatten())
+    }
+
+    /// Does something that sees expired values too.
+    pub(crate) fn with_expired<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
+        let live = self.view.view;
+        (self.view.view, self.last_read) = (live.with_expired().unwrap_or(live), [None, None]);
+        let result = work(self);
+        (self.view.view, self.last_read) = (live, [None, None]);
+        result
+    }
+
+    fn hides(&self, key: &Key, value: &Value) -> bool {
+        is_hidden(self.rules, key, value, self.now.hlc) && self.view.view.with_expired().is_some()
+    }
+
+    /// Fails unless this is an open transaction, or the dry run of one.
+    pub(super) fn check_open(&mut self, doing: &str) -> Result<(), Abort> {
+        if !self.is_bare() && !matches!(self.access, Access::Declared(_)) {
+            return Ok(());
+        }
+        let text = format!(
+            "thunk {} {doing}, which only an open transaction can: it must declare no keys, and the database must \
+             have no member or client of an earlier release",
+            self.thunk
+        );
+        Err(self.fail(Abort::Malformed(text)))
+    }
+
+    /// The keys that were noted, if any. A written key is not also listed as read.
+    pub(super) fn take_found(&mut self) -> Footprint {
+        let Access::Noted(found) = &mut self.access else {
+            return Footprint::new();
+        };
+        let mut found = std::mem::take(found);
+        found.reads.retain(|key| found.writes.binary_search(key).is_err());
+        match self.uses_id.get() && self.has_groups() && !self.is_bare() {
+            true => found.read(Mark::UsesId.key()),
+            false => found,
+        }
+    }
+
+    /// Ends the evaluation, and returns the writes.
+    ///
+    /// # Errors
+    ///
+    /// A fault aborts the transaction, whatever the thunk returned.
+    pub fn finish(mut self) -> Result<BTreeMap<Key, Option<Value>>, Abort> {
+        self.take_writes()
+    }
+
+    /// The same without moving the evaluation, which is large.
+    pub(super) fn take_writes(&mut self) -> Result<BTreeMap<Key, Option<Value>>, Abort> {
+        match self.fault.take() {
+            Some(fault) => Err(fault),
+            None => Ok(self.writes.take_entries()),
+        }
+    }
+
+    /// The bytes that the evaluation has touched so far.
+    pub(crate) fn cost(&self) -> u64 {
+        self.view.cost()
+    }
+
+    /// Counts `bytes` more touched bytes. If there are too many, it returns an error, and the
+    /// transaction aborts whatever the thunk returns.
+    #[inline]
+    pub(super) fn charge(&mut self, bytes: usize) -> Result<(), Abort> {
+        self.view.charge(bytes).map_err(|abort| self.fail(abort))
+    }
+
+    fn stored(&mut self, key: &Key) -> Result<Option<Versioned>, Abort> {
+        self.view.get(key).map_err(|abort| self.fail(abort))
+    }
+
+    fn write(&mut self, key: &Key, value: Option<Value>) -> Result<(), Abort> {
+        self.check(Touch::Writes(key))?;
+        let deletes_failure = || value.is_none() && self.rules >= Rules::Level5 && super::job::failures().contains(key);
+        if protected::is_protected(key) && self.rules >= Rules::Stamped && !self.is_privileged && !deletes_failure() {
+            return Err(self.fail(Abort::Refused(protected::protection(&self.thunk, key))));
+        }
+        self.write_unchecked(key, value)
+    }
+
+    /// Does something with or without the right to write protected keys.
+    pub(crate) fn with_privilege<T>(&mut self, is_privileged: bool, work: impl FnOnce(&mut Self) -> T) -> T {
+        let before = std::mem::replace(&mut self.is_privileged, is_privileged);
+        let result = work(self);
+        self.is_privileged = before;
+        result
+    }
+
+    /// Writes a key that goes with one that the thunk may write, and lies in the same group.
+    #[inline]
+    pub(super) fn write_unchecked(&mut self, key: &Key, value: Option<Value>) -> Result<(), Abort> {
+        let bytes = value.as_ref().map_or(0, |value| value.as_bytes().len());
+        self.charge(ACCESS_COST + key.as_bytes().len() + bytes)?;
+        if key.as_bytes().starts_with(INDEXES_PREFIX) {
+            self.recent.get_mut().forget_indexes();
+        }
+        let before = self.writes.insert(key.clone(), value);
+        if self.calls > 0 {
+            self.undo.push((key.clone(), before));
+        }
+        Ok(())
+    }
+
+    fn too_large(&mut self, key: &Key, bytes: usize) -> Abort {
+        self.fail(Abort::TooLarge {
+            what: format!("the value for {key}"),
+            bytes: bytes as u64,
+            limit: VALUE_BYTES_MAX as u64,
+        })
+    }
+
+    #[cold]
+    pub(crate) fn fail(&mut self, abort: Abort) -> Abort {
+        self.fault.get_or_insert(abort).clone()
+    }
+}
+
+/// The abort of a thunk without declared keys that touches a key of the system.
+pub(super) fn system_key(thunk: &ThunkId, key: &Key) -> Abort {
+    Abort::Malformed(format!(
+        "thunk {thunk} touches the key {key}, but keys that begin with \\xff\\xff are reserved for Plimsoll: use another key"
+    ))
+}
+
+/// The abort for a stored value that is not of the type as which it is read.
+pub fn other_type(key: &Key, error: &DecodeError) -> Abort {
+    Abort::Malformed(format!(
+        "the value at {key}: {error}; read it as the type that it was written as"
+    ))
+}

@@ -1,0 +1,50 @@
+//! The keys that all may read and only Plimsoll writes: its catalog, schedule and restore marker.
+
+use super::job::OWN_PREFIX;
+use crate::key::{INDEXES_PREFIX, Key, KeyRange};
+use crate::transaction::ThunkId;
+
+/// The key that a database has while a backup is restored into it.
+pub(super) const RESTORING: &str = "plimsoll.restoring";
+
+/// The tables of the catalog.
+const COPIED_TABLES: [&[u8]; 2] = [b"~plimsoll.tables\0", INDEXES_PREFIX];
+
+/// Whether every group keeps a copy of this key, since it reads it without a declaration.
+pub fn is_copied(key: &Key) -> bool {
+    let key = key.as_bytes();
+    COPIED_TABLES.iter().any(|table| key.starts_with(table)) || key == RESTORING.as_bytes()
+}
+
+/// Whether only Plimsoll's own thunks may write this key, which everybody may read.
+#[inline]
+pub fn is_protected(key: &Key) -> bool {
+    key.as_bytes().starts_with(OWN_PREFIX.as_bytes()) || key.as_bytes() == RESTORING.as_bytes()
+}
+
+/// All those keys, ascending.
+pub(super) fn protected() -> [KeyRange; 2] {
+    [
+        KeyRange::new(RESTORING.into(), Key::from(RESTORING).next()),
+        KeyRange::prefix(OWN_PREFIX.into()),
+    ]
+}
+
+/// Why a thunk may not write such a key.
+pub(crate) fn protection(thunk: &ThunkId, key: &Key) -> String {
+    format!(
+        "thunk {thunk} writes the key {key}, which belongs to Plimsoll's catalog, schedule or restore; use another key"
+    )
+}
+
+pub fn unprotected(range: &KeyRange) -> Vec<KeyRange> {
+    let end = range.end().expect("the keys of users end");
+    let (mut start, mut parts) = (range.start().clone(), Vec::new());
+    for protected in protected() {
+        parts.push(KeyRange::new(start.clone(), protected.start().min(end).clone()));
+        start = start.max(protected.end().expect("a text has a successor").clone());
+    }
+    parts.push(KeyRange::new(start, end.clone()));
+    parts.retain(|part| !part.is_empty());
+    parts
+}

@@ -1,0 +1,63 @@
+//! The query functions of a registry. Nodes do not declare them, and no record can name one.
+
+use std::sync::Arc;
+
+use super::{Code, CodeOf, Function, RESERVED_PREFIX, Registry, RegistryError, arguments, check_name};
+use crate::codec::call::always_reads_back;
+use crate::limits::QUERY_COST_MAX;
+use crate::thunk::Evaluation;
+use crate::thunk::meter::Meter;
+use crate::thunk::query::{AsThunk, Queried, QueryFn, query_id};
+use crate::thunk::unwind::catch;
+use crate::thunk::view::View;
+use crate::time::Hlc;
+use crate::transaction::{ThunkId, Transaction};
+
+impl Registry {
+    /// Adds a query function.
+    ///
+    /// # Errors
+    ///
+    /// The name is taken or not allowed. Then nothing has changed.
+    pub fn query<Q: QueryFn>(&mut self) -> Result<&mut Self, RegistryError> {
+        let mut code = CodeOf::<AsThunk<Q>>::new(Some(arguments::of::<AsThunk<Q>>()));
+        code.has_safe_output = catch(always_reads_back::<Q::Output>) == Ok(true);
+        self.add_query(Q::NAME, Arc::new(code))
+    }
+
+    fn add_query(&mut self, name: &'static str, code: Arc<dyn Code>) -> Result<&mut Self, RegistryError> {
+        let id = query_id(name);
+        check_name(name)?;
+        if name.starts_with(RESERVED_PREFIX) {
+            return Err(RegistryError::Reserved { name: name.into() });
+        } else if self.any_code(&id).is_ok() {
+            return Err(RegistryError::QueryTwice(name));
+        }
+        let function = Function::new(&id, true, code, self.clock);
+        self.queries.insert(id, function);
+        Ok(self)
+    }
+
+    /// The names of the registered query functions, ascending.
+    pub fn queries(&self) -> impl Iterator<Item = &str> {
+        self.queries.keys().map(|id| &*id.name)
+    }
+
+    pub fn is_query(&self, id: &ThunkId) -> bool {
+        self.queries.contains_key(id)
+    }
+
+    /// Runs a call, if it is one of a query.
+    pub(crate) fn run_query(&self, call: &Transaction, snapshot: (Hlc, &dyn View)) -> Option<Queried> {
+        let code = self.queries.get(&call.thunk)?;
+        let run = |evaluation: &mut Evaluation<'_>| code.evaluate(&call.arguments, evaluation);
+        let _timer = code.meter.as_deref().and_then(Meter::start);
+        let (run, cost) = code
+            .coldness
+            .observe(|| Queried::run((&call.thunk, self.build), snapshot, QUERY_COST_MAX, run));
+        if let Some(meter) = code.meter.as_ref().filter(|_| !snapshot.1.is_abandoned()) {
+            meter.count(run.result.as_ref().err(), cost);
+        }
+        Some(run)
+    }
+}

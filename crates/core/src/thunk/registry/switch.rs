@@ -1,0 +1,96 @@
+//! The build of a registry, and the transaction that makes it the active one.
+
+use super::{RESERVED_PREFIX, Registry, run_once};
+use crate::key::{Key, KeyRange, Value};
+use crate::limits::THUNKS_MAX;
+use crate::record::Header;
+use crate::record::marks::Marked;
+use crate::thunk::access::Access;
+use crate::thunk::build::{Active, Build};
+use crate::thunk::cost::Effects;
+use crate::thunk::invocation::Invocation;
+use crate::thunk::live::Live;
+use crate::thunk::protected::RESTORING;
+use crate::thunk::view::View;
+use crate::time::Timestamp;
+use crate::transaction::{Abort, Footprint, Transaction};
+
+impl Registry {
+    /// Makes this the registry of one build of `program`. Thunks that come later do not change it.
+    pub fn set_build(&mut self, program: u64) {
+        // The build takes one entry of the node's declaration.
+        self.build = (self.thunks.len() < THUNKS_MAX).then(|| Build::of_hash(self.hash_with(program)));
+    }
+
+    /// `None` in an embedded database, whose replicas change their code together.
+    pub fn build(&self) -> Option<Build> {
+        self.build
+    }
+
+    /// The build that a record needs, if that is not this one.
+    #[inline(always)]
+    pub fn foreign(&self, transaction: &Transaction) -> Option<Build> {
+        match Marked::may_name(&transaction.footprint, self.build?) {
+            true => None,
+            false => Build::of(transaction),
+        }
+    }
+
+    /// The same for a record that names this build.
+    #[inline]
+    pub fn unless_own(&self, build: Option<Build>) -> Option<Build> {
+        let own = self.build?;
+        build.filter(|build| *build != own)
+    }
+
+    pub fn has_program(&self) -> bool {
+        !self.tables.is_empty()
+            || !self.queries.is_empty()
+            || self.ids().any(|thunk| !thunk.name.starts_with(RESERVED_PREFIX))
+    }
+
+    /// Evaluates a switch. Several nodes may submit one, so it must follow the one that they knew.
+    pub(super) fn switch(&self, header: &Header<'_>, now: Timestamp, view: &dyn View) -> Effects {
+        let transaction = header.transaction;
+        let switches = |value: Option<&Value>| value.and_then(Active::of).map_or(0, |active| active.switches);
+        if switches(Some(&transaction.arguments)) != switches(view.catalog(&Active::key()).as_ref()) + 1 {
+            return Effects::aborted(
+                Abort::Stale {
+                    at: now.hlc,
+                    keys: vec![Active::key()],
+                },
+                0,
+            );
+        }
+        let access = Access::Within(&[KeyRange::from(Key::default())], None);
+        self.declare_all((header, now), access, view).0
+    }
+
+    pub(super) fn declare_all(
+        &self,
+        (header, now): (&Header<'_>, Timestamp),
+        access: Access<'_>,
+        stored: &dyn View,
+    ) -> (Effects, Footprint) {
+        let (transaction, rules) = (header.transaction, header.call.rules());
+        run_once(
+            &Invocation::of(header, &transaction.arguments, now),
+            access,
+            &Live {
+                stored,
+                now: now.hlc,
+                rules,
+            },
+            &|evaluation| {
+                // A restore brings a catalog of its own, and the tables are declared after it.
+                if evaluation.catalog(&RESTORING.into()).is_none() {
+                    evaluation.with_privilege(true, |evaluation| {
+                        self.tables.iter().try_for_each(|table| table.switch(evaluation))
+                    })?;
+                }
+                evaluation.write_unchecked(&Active::key(), Some(transaction.arguments.clone()))?;
+                Ok(Value::default())
+            },
+        )
+    }
+}

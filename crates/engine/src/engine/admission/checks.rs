@@ -1,0 +1,160 @@
+//! The reasons for which the engine refuses a call that the host would take.
+
+use super::claims::needs_claims;
+use super::homes::is_by_id;
+use super::resources::Resources;
+use super::vitals::Vitals;
+use crate::engine::call::Call;
+use crate::engine::context::Context;
+use crate::engine::state::snapshot::is_of_data;
+use plimsoll_core::codec::Annexed;
+use plimsoll_core::limits::ID_AHEAD_MAX;
+use plimsoll_core::record::{Header, Submitted};
+use plimsoll_core::thunk::job::MAINTENANCE_PREFIX;
+use plimsoll_core::thunk::{Level, Order, RESERVED_PREFIX, Registry, Resolve, Wrapped};
+use plimsoll_core::time::Now;
+use plimsoll_core::transaction::Transaction;
+use plimsoll_protocol::{ReadMode, Refusal};
+
+const RESTORING: &str = "it serves no data until a restore has finished; if that was interrupted, run it again";
+
+pub(crate) fn check<C>(
+    cx: &Context,
+    call: &Call,
+    resources: &mut Resources<C>,
+    vitals: &Vitals,
+    now: Now,
+) -> Result<(), Refusal> {
+    check_level(cx, call, now)?;
+    let needs_current_replica = match call {
+        Call::Submit { .. } => !resources.is_log_full(),
+        Call::Read { mode, .. } | Call::DryRun { mode, .. } => *mode == ReadMode::Strict,
+        _ => false,
+    };
+    if needs_current_replica && vitals.turns_away() {
+        return Err(Refusal::Behind { node: cx.id() });
+    }
+    check_build(cx, call)?;
+    check_not_internal(cx, call)?;
+    check_fence(cx, call)?;
+    let not_with_groups = |what: &'static str| Err(Refusal::NotWithGroups { what: what.into() });
+    match call {
+        Call::DryRun { transaction, .. } if cx.host.is_divided && Resolve::is(&transaction.thunk) => {
+            not_with_groups("a dry run of a resolve")
+        }
+        Call::Submit { transaction, .. } if needs_claims(cx, transaction) => match cx.level() >= Level::CLAIMS {
+            true => Ok(()),
+            // Its handle then discovers the keys.
+            false => not_with_groups("a transaction that is open in all groups"),
+        },
+        Call::Submit { transaction, .. } if cx.host.is_divided && lacks_home(cx, transaction, now) => {
+            Err(Refusal::Behind { node: cx.id() })
+        }
+        Call::Submit { transaction, .. } => resources.check_disks(cx, transaction),
+        // If the node serves at all, changes that are evaluated are reported without it.
+        Call::Changes(query) => {
+            cx.host.check_answers(now.monotonic)?;
+            cx.root.check_tells(query.after.timestamp.hlc, now)
+        }
+        Call::End(_) => {
+            cx.host.check_answers(now.monotonic)?;
+            cx.root.check_answers(now.monotonic)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Whether this node cannot tell the home of a call yet. An id from the future needs none, since
+/// any group refuses it.
+fn lacks_home(cx: &Context, transaction: &Transaction, now: Now) -> bool {
+    is_by_id(cx, transaction.id).is_none()
+        && transaction.id.unix_millis() <= cx.root.time(now).unix_millis() + ID_AHEAD_MAX.as_millis() as u64
+        && Header::of(transaction).call.is_declared_by_program()
+}
+
+/// Refuses what the cluster's level does not have yet. Handles then submit the transaction as the
+/// release of that level did.
+fn check_level(cx: &Context, call: &Call, now: Now) -> Result<(), Refusal> {
+    let Call::Submit { transaction, .. } = call else {
+        return Ok(());
+    };
+    let (level, outer) = (cx.level(), &transaction.thunk);
+    let thunk = if level < Level::WRAPPER && Wrapped::is(outer) || level < Level::ORDERS && Order::is_given_by(outer) {
+        outer.clone()
+    } else if level < Level::CURRENT && Registry::is_newer_than(level, &transaction.submitted_thunk()) {
+        transaction.submitted_thunk()
+    } else if level < Level::SCHEMAS {
+        return check_positional(cx, transaction);
+    } else {
+        return Ok(());
+    };
+    let nodes = cx.root.lacking(&thunk, now.monotonic);
+    Err(Refusal::Lacking { thunk, nodes })
+}
+
+/// Refuses arguments that can only be read by name. A member of a release below level 4 might abort
+/// a call that the others commit.
+#[cold]
+fn check_positional(cx: &Context, transaction: &Transaction) -> Result<(), Refusal> {
+    let call = Submitted::parse(&transaction.thunk, &transaction.arguments);
+    let (thunk, arguments) = (&call.thunk, call.arguments());
+    let is_named = !thunk.name.starts_with(RESERVED_PREFIX) && Annexed::of(arguments.as_bytes()).is_some();
+    if !is_named || cx.registry.by_position(thunk, &arguments).is_some() {
+        return Ok(());
+    }
+    let reason = format!(
+        "the arguments of thunk {thunk} need the names of their fields, as with serde's `tag`, `flatten` and \
+         `skip_serializing_if`, which the cluster's level does not allow; upgrade every member first"
+    );
+    Err(Refusal::NotAdmitted { node: cx.id(), reason })
+}
+
+/// Refuses a client's call of an internal thunk. Every call of a handle or a connection passes
+/// here, on a node of the active build, and no run of a job does.
+fn check_not_internal(cx: &Context, call: &Call) -> Result<(), Refusal> {
+    let (Call::Submit { transaction, .. } | Call::DryRun { transaction, .. }) = call else {
+        return Ok(());
+    };
+    let Some(thunk) = cx.registry.internal_thunk_of(transaction) else {
+        return Ok(());
+    };
+    let reason = format!("thunk {thunk} is internal, so only other thunks, jobs and actions can call it");
+    Err(Refusal::NotAdmitted { node: cx.id(), reason })
+}
+
+/// Refuses what only the active build may admit.
+pub(super) fn check_build(cx: &Context, call: &Call) -> Result<(), Refusal> {
+    let (Call::Submit { transaction, .. } | Call::DryRun { transaction, .. }) = call else {
+        return Ok(());
+    };
+    let call = cx.follows(cx.id()).then(|| Header::of(transaction).call);
+    let Some(thunk) = call.filter(Submitted::is_of_program).map(|call| call.thunk) else {
+        return Ok(());
+    };
+    if !thunk.name.starts_with(MAINTENANCE_PREFIX) {
+        return Err(Refusal::Behind { node: cx.id() });
+    }
+    let mut nodes = cx.root.all_members();
+    nodes.retain(|member| !cx.follows(*member));
+    Err(Refusal::Lacking { thunk, nodes })
+}
+
+/// Refuses to show or change the data of a database that is half restored.
+fn check_fence(cx: &Context, call: &Call) -> Result<(), Refusal> {
+    let is_refused = cx.applied.is_fenced
+        && match call {
+            Call::Submit { transaction, .. } | Call::DryRun { transaction, .. } => {
+                Header::of(transaction).is_fenced_out()
+            }
+            Call::Read { query, .. } => is_of_data(query),
+            _ => false,
+        };
+    match is_refused {
+        // Clients of every release know this refusal, and wait for it to pass.
+        true => Err(Refusal::Unreachable {
+            node: cx.id(),
+            reason: RESTORING.to_owned(),
+        }),
+        false => Ok(()),
+    }
+}

@@ -1,0 +1,156 @@
+//! Passes the calls of a node that does not run the active build to a member that does, and
+//! likewise the transactions of a front that is suspended as a coordinator, because the protocol
+//! does not forward between fronts.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::checks::check_build;
+use super::vitals::Vitals;
+use crate::engine::call::{Answer, Call, Caller};
+use crate::engine::callers::{Callers, Waiting};
+use crate::engine::context::Context;
+use crate::engine::messages::{Effect, Relayed};
+use crate::engine::quota::gate::Ticket;
+use plimsoll_core::id::{GroupId, NodeId, RequestId};
+use plimsoll_core::thunk::Level;
+use plimsoll_core::time::Monotonic;
+use plimsoll_protocol::host::HostInput;
+use plimsoll_protocol::{Doubt, Input, Query, ReadMode, Refusal, Reply};
+
+/// How long an outcome waits for this replica, so that its caller's next snapshot read sees it.
+const CATCH_UP_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(crate) struct Relay<C> {
+    /// Whether the shell can reach peers with a call.
+    pub(crate) is_allowed: bool,
+    /// Outcomes that wait for this replica, by the read that tells when it has caught up. Later
+    /// requests have later deadlines.
+    held: BTreeMap<RequestId, Held<C>>,
+}
+
+#[derive(Debug)]
+struct Held<C> {
+    caller: C,
+    ticket: Option<Ticket>,
+    answer: Answer,
+    deadline: Monotonic,
+}
+
+impl<C> Held<C> {
+    fn release(self) -> Effect<C> {
+        // The caller may need the ticket for its next transaction.
+        drop(self.ticket);
+        Effect::Answer(self.caller, self.answer)
+    }
+}
+
+impl<C: Caller> Relay<C> {
+    pub(crate) fn new() -> Self {
+        Self {
+            is_allowed: false,
+            held: BTreeMap::new(),
+        }
+    }
+
+    /// The member that should get a call which this one would refuse.
+    pub(crate) fn target(
+        &self,
+        cx: &Context,
+        caller: &C,
+        call: &Call,
+        vitals: &Vitals,
+        now: Monotonic,
+    ) -> Option<NodeId> {
+        self.is_allowed.then_some(())?;
+        let target = match check_build(cx, call) {
+            Err(Refusal::Behind { .. }) => nearest_evaluator(cx, now),
+            _ if cx.host.is_divided && matches!(call, Call::Submit { .. }) && !vitals.turns_away() => {
+                nearest_coordinator(cx, now)
+            }
+            _ => None,
+        };
+        assert_ne!(target, Some(cx.id()), "a node does not relay to itself");
+        target.filter(|_| caller.may_be_relayed())
+    }
+
+    pub(crate) fn on_relayed(
+        &mut self,
+        cx: &mut Context,
+        callers: &mut Callers<C>,
+        (caller, ticket, relayed): (C, Option<Ticket>, Relayed),
+        now: Monotonic,
+    ) -> Option<Effect<C>> {
+        let held = Held {
+            caller,
+            ticket,
+            answer: answer_of(relayed, cx.id()),
+            deadline: now.plus(CATCH_UP_MAX),
+        };
+        let mode = match &held.answer {
+            Answer::Settled(settlement, _) => ReadMode::After(settlement.record),
+            _ => return Some(held.release()),
+        };
+        let (request, query) = (callers.wait(cx, Waiting::CatchUp), Query::default());
+        cx.inputs.push(HostInput::Node(Input::Read { request, mode, query }));
+        self.held.insert(request, held);
+        None
+    }
+
+    /// The host has answered or refused the read for which an outcome may still be waiting.
+    pub(crate) fn on_caught_up(&mut self, request: RequestId) -> Option<Effect<C>> {
+        self.held.remove(&request).map(Held::release)
+    }
+
+    pub(crate) fn wake_at(&self) -> Monotonic {
+        let first = self.held.first_key_value();
+        first.map_or(Monotonic::NEVER, |(_, held)| held.deadline)
+    }
+
+    /// Gives out the outcomes whose deadlines lie at or before `now`.
+    pub(crate) fn expire(&mut self, now: Monotonic, effects: &mut Vec<Effect<C>>) {
+        while let Some(first) = self.held.first_entry().filter(|first| first.get().deadline <= now) {
+            effects.push(first.remove().release());
+        }
+    }
+}
+
+/// What the caller of `node` is told. It must try `node` again where the other member was unable.
+pub(crate) fn answer_of(relayed: Relayed, node: NodeId) -> Answer {
+    let try_again = Answer::Reply(Reply::Refused(Refusal::Behind { node }));
+    match relayed {
+        Relayed::Answered(answer) => match *answer {
+            Answer::Reply(Reply::Refused(Refusal::Resigned { .. } | Refusal::NoConnection { .. })) => try_again,
+            answer => answer,
+        },
+        Relayed::NotSent => try_again,
+        Relayed::Lost => Answer::Reply(Reply::Unknown(Doubt::Behind { node })),
+    }
+}
+
+/// The nearest live member of the active build, and a coordinator if possible.
+fn nearest_evaluator(cx: &Context, now: Monotonic) -> Option<NodeId> {
+    cx.root.check_serves().ok()?;
+    let membership = cx.root.membership();
+    let members = cx.running(cx.active_build()?, &membership.members, now);
+    members.min_by_key(|member| (!membership.is_coordinator(*member), cx.root.distance(*member)))
+}
+
+/// The nearest front that coordinates in all available groups, unless this one does.
+fn nearest_coordinator(cx: &Context, now: Monotonic) -> Option<NodeId> {
+    let coordinates = |front: NodeId| {
+        cx.nodes().all(|(group, node)| {
+            node.membership().is_coordinator(front)
+                || group != GroupId::ROOT && !cx.host.is_available(group, &cx.root, now)
+        })
+    };
+    if coordinates(cx.id()) || cx.level() < Level::SCHEMAS {
+        return None;
+    }
+    cx.root.check_serves().and(cx.root.check_takes(now)).ok()?;
+    let fronts = cx.running(cx.registry.build()?, &cx.root.membership().coordinators, now);
+    fronts
+        .filter(|front| coordinates(*front))
+        .min_by_key(|front| cx.root.distance(*front))
+}

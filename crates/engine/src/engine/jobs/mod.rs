@@ -1,0 +1,592 @@
+//! How the engine submits the jobs that are due, and collects what has expired, in rounds.
+//!
+//! Nothing here is needed for a job to take effect at most once, and nothing is persisted: the
+//! evaluation of a run checks that it is still due. The engine only sees to it that some node
+//! submits each run, and that mostly only one does. See `docs/internals/protocol.md#jobs`.
+
+mod throttle;
+mod unregistered;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use super::call::Answer;
+use super::context::{Context, id_from_seed};
+use super::messages::{DiskRoom, Work};
+use crate::client::{NotSubmitted, admit, admit_dry_run, arguments};
+use plimsoll_core::id::{GroupId, TransactionId};
+use plimsoll_core::key::Value;
+use plimsoll_core::limits::JOBS_IN_ROUND_MAX;
+use plimsoll_core::record::marks;
+use plimsoll_core::record::stamp;
+use plimsoll_core::table::deletion::DeleteLater;
+use plimsoll_core::thunk::job::{BACKDATED, Failure, Job, MAINTENANCE_PREFIX, Run};
+use plimsoll_core::thunk::{Agenda, Collect, FootprintError, Keys, Level, RunFailed, Thunk, Wrapped};
+use plimsoll_core::time::{Hlc, Monotonic, Now};
+use plimsoll_core::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_protocol::{Refusal, Reply};
+use throttle::Throttle;
+use unregistered::Unregistered;
+
+/// For how long the first due job must stay unrun before the next coordinator stands in.
+const STAND_IN_AFTER: Duration = Duration::from_secs(2);
+
+/// The pause after a round in which a run had no outcome, or had to yield.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// The pause after a round whose runs all had to wait for disk space.
+const PAUSE_FOR_SPACE: Duration = Duration::from_millis(100);
+
+/// The longest sleep before a job, since the time may step meanwhile.
+const SLEEP_MAX: Duration = Duration::from_secs(1);
+
+/// A job is put off if its keys differ so often in a row from those of its dry run.
+const MISSES_MAX: u32 = 32;
+
+/// The bits of a transaction id that are neither its time nor fixed by the UUID format.
+type Mark = u64;
+
+/// One attempt at a run.
+#[derive(Debug)]
+pub(crate) struct Attempt {
+    run: Run,
+    job: Job,
+    /// The time in its id.
+    time_ms: u64,
+    /// How many attempts before it have missed a key. With groups at level 3, the first is open in
+    /// the group of the job, and the later ones have dry runs.
+    misses: u32,
+}
+
+/// What the engine does for the jobs.
+#[derive(Debug)]
+pub(crate) enum JobStep {
+    /// Submit a run, or without an attempt a collection or the record of a failure.
+    Submit(Option<Box<Attempt>>, Transaction),
+    /// Find the keys of a run, at this snapshot.
+    DryRun(Box<Attempt>, Hlc, Transaction),
+    /// Ask the worker what is due.
+    Ask(Work),
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Jobs {
+    /// When to look again, if no input comes before.
+    wake_at: Monotonic,
+    /// How many of the engine's transactions wait for their end.
+    open: usize,
+    /// Whether the worker has yet to answer with an agenda.
+    is_asking: bool,
+    paused_until: Monotonic,
+    /// The time at which this process began.
+    began: Option<Hlc>,
+    /// The first job of each group that is due, and since when it has been that.
+    overdue: BTreeMap<GroupId, (Hlc, Monotonic)>,
+    /// The groups for which this node submits although it is not their first coordinator.
+    stands_in: BTreeSet<GroupId>,
+    /// The snapshot for dry runs, which covers every run that has ended.
+    settled: Hlc,
+    /// Attempts that need a dry run, and those that have had it. They count as open.
+    to_find: Vec<Attempt>,
+    found: Vec<(Attempt, Footprint)>,
+    /// What is to be submitted after the present step.
+    agenda: Agenda,
+    failed: Vec<(String, RunFailed)>,
+    /// The last transactions that were skipped. A run among them must not be repeated,
+    /// and the process that submitted it has mostly died of it.
+    skipped: VecDeque<Mark>,
+    throttle: Throttle,
+    unregistered: Unregistered,
+    /// The result of the present call of `tend`.
+    steps: Vec<JobStep>,
+}
+
+impl Jobs {
+    pub(crate) fn wake_at(&self) -> Monotonic {
+        self.wake_at
+    }
+
+    pub(crate) fn on_agenda(&mut self, agenda: Agenda, now: Monotonic) {
+        if agenda.runs.is_empty() && agenda.expired.is_empty() {
+            self.paused_until = now.plus(PAUSE);
+        }
+        (self.agenda, self.is_asking) = (agenda, false);
+    }
+
+    /// Notes the skipped ones among the transactions of all nodes.
+    pub(crate) fn on_evaluated(&mut self, settlements: &[Settlement]) {
+        for settlement in settlements {
+            // The records that delete contributions end as skipped too, and have no time.
+            if matches!(settlement.outcome, Outcome::Aborted(Abort::Skipped)) && settlement.id.unix_millis() > 0 {
+                self.note_skipped(settlement.id);
+            }
+        }
+    }
+
+    fn note_skipped(&mut self, id: TransactionId) {
+        self.skipped.truncate(JOBS_IN_ROUND_MAX);
+        self.skipped.push_front(mark_of(id));
+    }
+
+    /// Notes how long the worker has taken for these transactions.
+    #[inline]
+    pub(crate) fn on_worked(&mut self, settlements: &[Settlement], took: Duration) {
+        if self.open > 0 {
+            self.throttle.on_worked(settlements, took);
+        }
+    }
+
+    /// Takes the end of a run, or with `None` that of a collection or of the record of a failure.
+    pub(crate) fn on_reply(&mut self, mut attempt: Option<Box<Attempt>>, reply: Reply, now: Monotonic) {
+        if let (Some(_), Reply::Settled(Settlement { outcome, record, .. })) = (&attempt, &reply) {
+            self.settled = self.settled.max(record.hlc);
+            if let Some(mut attempt) = attempt.take_if(|_| matches!(outcome, Outcome::Aborted(Abort::KeyMissed { .. })))
+            {
+                attempt.misses += 1;
+                return self.to_find.push(*attempt);
+            }
+        }
+        self.open -= 1;
+        let abort = match reply {
+            Reply::Settled(settlement) => match settlement.outcome {
+                Outcome::Committed(_) => return,
+                // The next round pauses or ends the job, as it would if this process had died.
+                Outcome::Aborted(Abort::Skipped) => {
+                    self.note_skipped(settlement.id);
+                    None
+                }
+                Outcome::Aborted(abort) => Some(abort),
+            },
+            Reply::Refused(refusal @ Refusal::Lacking { .. }) => match &attempt {
+                Some(attempt) => return self.fail(attempt, &refusal, true),
+                None => None,
+            },
+            // The process is about to end, and every round until then would be refused too.
+            Reply::Refused(Refusal::Resigned { .. }) => {
+                self.paused_until = now.plus(SLEEP_MAX);
+                return;
+            }
+            _ => None,
+        };
+        match attempt.zip(abort) {
+            Some((attempt, abort)) if is_own(attempt.run, &abort) => {
+                let is_meant = matches!(abort, Abort::Refused(_) | Abort::Declined { .. });
+                let needs_index = matches!(abort, Abort::Void { .. });
+                self.fail(&attempt, &abort, needs_index || !is_meant && is_kept(&attempt.job));
+            }
+            _ => self.pause(now),
+        }
+    }
+
+    /// The next attempt that gets a dry run. Those that have missed a key after one go one at a
+    /// time, because each would change the keys of the others again.
+    fn next_to_find(&mut self) -> Option<Attempt> {
+        match self.to_find.iter().rposition(|attempt| attempt.misses == 1) {
+            Some(index) => Some(self.to_find.remove(index)),
+            None => (self.open == self.to_find.len()).then(|| self.to_find.pop())?,
+        }
+    }
+
+    /// Takes the keys that the dry run of an attempt has found, or the reason why it has no result.
+    pub(crate) fn on_dry_run(&mut self, attempt: Attempt, found: Result<Footprint, Answer>, now: Monotonic) {
+        match found {
+            Ok(mut found) => {
+                found.reads.retain(|key| !key.is_system());
+                return self.found.push((attempt, found));
+            }
+            Err(Answer::Reply(Reply::Refused(refusal @ Refusal::TooLarge { .. }))) => {
+                self.fail(&attempt, &refusal, is_kept(&attempt.job))
+            }
+            Err(_) => self.pause(now),
+        }
+        self.open -= 1;
+    }
+
+    fn pause(&mut self, now: Monotonic) {
+        self.paused_until = now.plus(PAUSE);
+        self.stands_in.clear();
+    }
+
+    fn fail(&mut self, attempt: &Attempt, error: &dyn std::fmt::Display, will_retry: bool) {
+        let (run, error) = (attempt.run, error.to_string());
+        self.failed
+            .push((attempt.job.name.clone(), RunFailed { run, error, will_retry }));
+    }
+
+    /// Submits what the last step has left, or begins a round if one is due. A group's round waits
+    /// while `has_capacity` is false for it.
+    pub(crate) fn tend(
+        &mut self,
+        cx: &Context,
+        now: Now,
+        room: DiskRoom,
+        has_capacity: impl Fn(GroupId) -> bool,
+    ) -> Vec<JobStep> {
+        let time_ms = cx.root.time(now).unix_millis();
+        let time = Hlc::from_unix_millis(time_ms);
+        self.began = Some(self.began.map_or(time, |began| began.min(time)));
+        if self.open == 0 && self.throttle.is_in_round() {
+            let evaluated = cx.nodes().map(|(_, node)| node.counters().evaluated).sum();
+            self.throttle
+                .on_round_ended(evaluated, 2 * cx.root.standing_lead(), now.monotonic);
+        }
+        let is_short_of_space = self.hold_back_for(room, now.monotonic);
+        let is_throttled = self.submit_agenda(cx, time_ms, now.monotonic);
+        self.tend_attempts(cx, time_ms);
+        if is_throttled && self.open == 0 {
+            // Another job may become due meanwhile.
+            self.paused_until = self.throttle.resumes_at.min(now.monotonic.plus(PAUSE));
+        }
+        if is_short_of_space && self.open == 0 && !is_throttled {
+            self.paused_until = now.monotonic.plus(PAUSE_FOR_SPACE);
+        }
+        self.submit_failures(cx, time_ms, now.monotonic);
+        self.wake_at = Monotonic::NEVER;
+        if !self.is_asking && self.open == 0 {
+            let mut groups = Vec::new();
+            for (group, due) in cx.findings.next_jobs() {
+                self.unregistered.tend(cx, now.monotonic);
+                let round_at = self.next_round(cx, (group, due), (time, now.monotonic), &has_capacity);
+                self.wake_at = self.wake_at.min(round_at);
+                groups.extend((round_at <= now.monotonic).then_some(group));
+            }
+            if !groups.is_empty() {
+                (self.wake_at, self.is_asking) = (Monotonic::NEVER, true);
+                self.steps.push(JobStep::Ask(Work::Agenda(time, groups)));
+            }
+        }
+        std::mem::take(&mut self.steps)
+    }
+
+    /// Takes the runs off the agenda for which the disk has no room, and returns whether there were
+    /// any. They stay due.
+    fn hold_back_for(&mut self, room: DiskRoom, now: Monotonic) -> bool {
+        if room == DiskRoom::Enough {
+            self.throttle.on_enough_space();
+            return false;
+        }
+        let before = self.agenda.runs.len();
+        self.agenda.runs.retain(|(_, job)| match job {
+            Some(job) if room == DiskRoom::Full => job.name == DeleteLater::NAME,
+            Some(job) if job.name.starts_with(MAINTENANCE_PREFIX) => !self.throttle.waits_for_space(now),
+            _ => true,
+        });
+        self.agenda.runs.len() < before
+    }
+
+    /// Returns whether the throttle has held back a batch of maintenance.
+    fn submit_agenda(&mut self, cx: &Context, time_ms: u64, now: Monotonic) -> bool {
+        let Agenda { runs, errors, expired } = std::mem::take(&mut self.agenda);
+        for (group, (keys, upto)) in expired {
+            let id = id_from_seed(upto.as_bytes(), time_ms);
+            let arguments = arguments(&Collect { keys, upto }).expect("an agenda is bounded");
+            let mut admitted = admit(&cx.registry, id, ThunkId::of::<Collect>(), arguments);
+            // L-5: the queue may name deleted keys that have another owner by now.
+            if let (Ok(Transaction { footprint, .. }), true) = (&mut admitted, cx.host.is_divided) {
+                *footprint = std::mem::take(footprint).read(marks::Mark::Home(group).key());
+            }
+            self.submit_builtin(admitted, now);
+        }
+        let mut is_throttled = false;
+        let batches = runs
+            .iter()
+            .filter(|(_, job)| job.as_ref().is_some_and(is_batch))
+            .count();
+        for (run, job) in runs {
+            let Some(mut job) = job else {
+                let (error, will_retry) = ("its row was changed by a raw write".to_owned(), false);
+                self.failed.push((String::new(), RunFailed { run, error, will_retry }));
+                continue;
+            };
+            if is_batch(&job) && !self.throttle.admits(now) {
+                is_throttled = true;
+                continue;
+            }
+            let arranged = |active| cx.registry.arranged(&job.thunk(), &job.arguments, active);
+            job.arguments = cx.active.as_deref().and_then(arranged).unwrap_or(job.arguments);
+            let attempt = Attempt {
+                run,
+                job,
+                time_ms,
+                misses: 0,
+            };
+            match errors.get(&run.id).filter(|error| pause_of(cx).as_ref() == Some(error)) {
+                Some(pause) => self.fail(&attempt, pause, true),
+                None if is_batch(&attempt.job) && may_chain(cx) => self.submit_chain(cx, attempt, batches),
+                None => self.submit_run(cx, attempt, open_keys(cx, run, Some(run))),
+            }
+        }
+        is_throttled
+    }
+
+    /// Submits the runs of a job's next batches, as many as its share of the window among so many
+    /// `jobs`. Each names the time at which the one before it leaves the job, so those behind a
+    /// failed or skipped one do nothing.
+    fn submit_chain(&mut self, cx: &Context, first: Attempt, jobs: usize) {
+        let Attempt {
+            mut run, job, time_ms, ..
+        } = first;
+        let mut due = run.due.max(Hlc::from_unix_millis(time_ms).minus(BACKDATED));
+        for _ in 0..self.throttle.window().div_ceil(jobs) {
+            let (job, open, misses) = (job.clone(), self.open, 0);
+            due = due.next();
+            self.submit_run(
+                cx,
+                Attempt {
+                    run,
+                    job,
+                    time_ms,
+                    misses,
+                },
+                Keys::Batch(run, due),
+            );
+            if self.open == open {
+                return;
+            }
+            self.throttle.on_chained(id_of(run, false, time_ms));
+            run.due = due;
+        }
+    }
+
+    /// Begins the dry runs that are needed, and submits the attempts that have had theirs.
+    fn tend_attempts(&mut self, cx: &Context, time_ms: u64) {
+        while let Some(mut attempt) = self.next_to_find() {
+            attempt.time_ms = time_ms.max(attempt.time_ms + 1);
+            let (id, job) = (id_of(attempt.run, false, attempt.time_ms), &attempt.job);
+            match admit_dry_run(&cx.registry, id, (&job.thunk(), &job.arguments), true) {
+                // Without groups the thunk itself has given that reason, and would give it again.
+                _ if attempt.misses > MISSES_MAX || !cx.host.is_divided => {
+                    self.open -= 1;
+                    let error = format!("key discovery failed after {} attempts", attempt.misses);
+                    self.fail(&attempt, &error, cx.host.is_divided);
+                }
+                Ok(mut transaction) => {
+                    stamp(&mut transaction, cx.level());
+                    self.steps
+                        .push(JobStep::DryRun(Box::new(attempt), self.settled, transaction));
+                }
+                Err(_) => self.found.push((attempt, Footprint::new())),
+            }
+        }
+        while let Some((attempt, found)) = self.found.pop() {
+            self.open -= 1;
+            let (run, id) = (attempt.run, attempt.run.id);
+            let found = found.write_all([id.job_key(), id.failure_key(), attempt.job.needed_key(id)]);
+            self.submit_run(cx, attempt, Keys::DiscoveredRun(found, run));
+        }
+    }
+
+    fn submit_failures(&mut self, cx: &Context, time_ms: u64, now: Monotonic) {
+        while let Some((thunk, failed)) = self.failed.pop() {
+            let (node, job, error) = (cx.id(), failed.run.id, &failed.error);
+            tracing::warn!(%node, %job, thunk, error, will_retry = failed.will_retry, "a scheduled transaction failed");
+            let call = (
+                ThunkId::of::<RunFailed>(),
+                arguments(&failed).expect("an error is short"),
+            );
+            let keys = open_keys(cx, failed.run, None);
+            self.submit_builtin(admit_wrapped(cx, id_of(failed.run, true, time_ms), call, keys), now);
+        }
+    }
+
+    /// When the next round of a group may begin, as far as that is known now.
+    fn next_round(
+        &mut self,
+        cx: &Context,
+        (group, due): (GroupId, Hlc),
+        (time, now): (Hlc, Monotonic),
+        has_capacity: impl Fn(GroupId) -> bool,
+    ) -> Monotonic {
+        let Some(rank) = rank_in(cx, group).filter(|_| cx.level() >= Level::JOBS) else {
+            return Monotonic::NEVER;
+        };
+        if time <= due {
+            let until = Duration::from_millis(due.unix_millis() - time.unix_millis() + 1);
+            return now.plus(until.min(SLEEP_MAX));
+        }
+        let (first, since) = self.overdue.entry(group).or_insert((due, now));
+        if std::mem::replace(first, due) != due {
+            *since = now;
+        }
+        let turn = since.plus(STAND_IN_AFTER * rank as u32);
+        self.stands_in.extend((rank > 0 && turn <= now).then_some(group));
+        // What a replica has not evaluated may hold the same run already. If that run is poison, an
+        // operator would have to skip each copy.
+        if Some(cx.node_of(group).evaluated()) < self.began || !has_capacity(group) {
+            return now.plus(PAUSE);
+        }
+        match self.stands_in.contains(&group) {
+            true => self.paused_until,
+            false => self.paused_until.max(turn),
+        }
+    }
+
+    /// Submits the record of a run, or notes a failure if there can be none.
+    fn submit_run(&mut self, cx: &Context, attempt: Attempt, keys: Keys) {
+        let id = id_of(attempt.run, false, attempt.time_ms);
+        if self.skipped.contains(&mark_of(id)) {
+            return match pause_of(cx) {
+                Some(pause) => self.fail(&attempt, &pause, true),
+                None => self.fail(&attempt, &Abort::Skipped, false),
+            };
+        }
+        match admit_wrapped(cx, id, (attempt.job.thunk(), attempt.job.arguments.clone()), keys) {
+            Ok(transaction) => self.submit(Some(Box::new(attempt)), transaction),
+            Err(error) => {
+                let lacks_code = matches!(error, NotSubmitted::NoFootprint(FootprintError::UnknownThunk(_)));
+                self.fail(&attempt, &error, lacks_code || is_kept(&attempt.job));
+            }
+        }
+    }
+
+    /// Submits a transaction of a built-in thunk, which a registry need not have.
+    fn submit_builtin(&mut self, admitted: Result<Transaction, NotSubmitted>, now: Monotonic) {
+        match admitted {
+            Ok(transaction) => self.submit(None, transaction),
+            Err(_) => self.paused_until = now.plus(SLEEP_MAX),
+        }
+    }
+
+    fn submit(&mut self, attempt: Option<Box<Attempt>>, transaction: Transaction) {
+        self.open += 1;
+        self.steps.push(JobStep::Submit(attempt, transaction));
+    }
+}
+
+/// Whether a job is built in, and goes on batch by batch.
+fn is_batch(job: &Job) -> bool {
+    job.name.starts_with(MAINTENANCE_PREFIX) || job.name == DeleteLater::NAME
+}
+
+/// Whether several batches of one job are submitted at once, because each would mostly wait for the
+/// network. With groups, a batch needs the claims that a dry run finds after the one before it.
+fn may_chain(cx: &Context) -> bool {
+    cx.level() >= Level::CHAINED_BATCHES && !cx.root.standing_lead().is_zero() && !cx.host.is_divided
+}
+
+/// The position of this node among those that submit the jobs of a group, if it is one of them.
+fn rank_in(cx: &Context, group: GroupId) -> Option<usize> {
+    let (root, members) = (cx.root.membership(), cx.node_of(group).membership());
+    let submits = |node: &&_| (group == GroupId::ROOT || members.is_member(**node)) && !cx.follows(**node);
+    // Other members submit only if no coordinator runs the active build.
+    let has_none = cx.active.is_some() && !root.coordinators.iter().any(|node| submits(&node));
+    let candidates = if has_none { &root.members } else { &root.coordinators };
+    candidates.iter().filter(submits).position(|node| *node == cx.id())
+}
+
+/// The error of a job whose run was skipped, in a cluster that skips unaided. As long as this is
+/// its last error, the job is put off without running, or it would crash the nodes again.
+fn pause_of(cx: &Context) -> Option<String> {
+    let build = cx.active_build().filter(|_| cx.level() >= Level::TRUST)?;
+    Some(Failure::pause(build))
+}
+
+/// The keys of a transaction that may touch the rows of this run's job, and all beside them.
+fn open_keys(cx: &Context, of: Run, run: Option<Run>) -> Keys {
+    match cx.host.is_divided && (run.is_none() || cx.level() < Level::CLAIMS) {
+        true => Keys::in_group(cx.host.layout().map().owner(&of.id.job_key()), run),
+        false => run.map_or(Keys::Open, Keys::Scheduled),
+    }
+}
+
+fn admit_wrapped(
+    cx: &Context,
+    id: TransactionId,
+    (thunk, arguments): (ThunkId, Value),
+    keys: Keys,
+) -> Result<Transaction, NotSubmitted> {
+    let wrapped = Wrapped::new(thunk, arguments, keys);
+    admit(&cx.registry, id, Wrapped::id(), wrapped.encode())
+}
+
+/// Whether a run that has failed against its thunk's will waits for a better build. A recurring job
+/// has its next run for that, and a table is declared again.
+fn is_kept(job: &Job) -> bool {
+    job.period.is_none() && !job.name.starts_with(MAINTENANCE_PREFIX)
+}
+
+/// Whether an abort is the job's own. The others say that this attempt came at a bad moment.
+fn is_own(run: Run, abort: &Abort) -> bool {
+    match abort {
+        Abort::Stale { keys, .. } => *keys != [run.id.job_key()],
+        Abort::Reserved { .. } | Abort::Expired { .. } | Abort::FromFuture { .. } => false,
+        Abort::Cancelled { .. } | Abort::IdTaken { .. } | Abort::Void { index: None, .. } => false,
+        _ => true,
+    }
+}
+
+/// The id of an attempt at `run`, or at recording its failure. All attempts have the same mark.
+fn id_of(run: Run, is_failure: bool, unix_millis: u64) -> TransactionId {
+    let seed = [run.id.0, run.due.bits().into(), is_failure.into()].map(u128::to_le_bytes);
+    id_from_seed(seed.as_flattened(), unix_millis)
+}
+
+fn mark_of(id: TransactionId) -> Mark {
+    id.as_u128() as Mark
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::at;
+    use plimsoll_core::thunk::job::JobId;
+
+    /// The jobs that are left of an agenda with one of each kind.
+    fn admitted(jobs: &mut Jobs, room: DiskRoom, second: u64) -> Vec<String> {
+        let due = at(1).hlc;
+        let run_of = |name: &str| {
+            let job = job(name, due);
+            (Run { due, id: JobId(7) }, Some(job))
+        };
+        jobs.agenda.runs = ["remind", MAINTENANCE_PREFIX, DeleteLater::NAME].map(run_of).into();
+        let is_short = jobs.hold_back_for(room, Monotonic(second * 1_000_000));
+        assert_eq!(is_short, jobs.agenda.runs.len() < 3);
+        jobs.agenda.runs.drain(..).map(|(_, job)| job.unwrap().name).collect()
+    }
+
+    /// A job as it is read from its row.
+    fn job(name: &str, due: Hlc) -> Job {
+        let fields = (name.to_owned(), 1_u32, Value::default(), due, None::<Duration>, 0_u32);
+        let row = plimsoll_core::codec::encode_value(&fields).expect("a small value");
+        plimsoll_core::codec::decode_value(&row).expect("the fields of a job")
+    }
+
+    #[test]
+    fn a_full_disk_admits_only_deletions_and_a_recovering_one_delays_builds_for_a_while() {
+        let jobs = &mut Jobs::default();
+        assert_eq!(admitted(jobs, DiskRoom::Full, 0), [DeleteLater::NAME]);
+        assert_eq!(admitted(jobs, DiskRoom::Recovering, 1), ["remind", DeleteLater::NAME]);
+        assert_eq!(admitted(jobs, DiskRoom::Recovering, 100).len(), 2);
+        assert_eq!(admitted(jobs, DiskRoom::Recovering, 200).len(), 3);
+        assert_eq!(admitted(jobs, DiskRoom::Enough, 201).len(), 3);
+        assert_eq!(admitted(jobs, DiskRoom::Recovering, 202).len(), 2);
+    }
+
+    #[test]
+    fn a_skipped_run_is_left_to_the_next_round_even_if_its_submitter_has_survived() {
+        let run = Run {
+            due: at(1).hlc,
+            id: JobId(7),
+        };
+        let job = job("poison", run.due);
+        let attempt = Attempt {
+            run,
+            job,
+            time_ms: 1_000,
+            misses: 0,
+        };
+        let skipped = Settlement {
+            record: at(2),
+            id: id_of(run, false, attempt.time_ms),
+            effective: at(2),
+            outcome: Outcome::Aborted(Abort::Skipped),
+        };
+        let mut jobs = Jobs {
+            open: 1,
+            ..Jobs::default()
+        };
+        jobs.on_reply(Some(Box::new(attempt)), Reply::Settled(skipped), Monotonic(0));
+        assert!(jobs.failed.is_empty(), "it would end for good: {:?}", jobs.failed);
+        assert!(jobs.skipped.contains(&mark_of(id_of(run, false, 2_000))));
+    }
+}

@@ -1,0 +1,225 @@
+//! Brings replicas back that are damaged or far behind, and helps peers with theirs.
+//!
+//! See `docs/internals/storage.md#healing`. Tests: `tests/recovery/healing.rs`, and `healing` in
+//! the simulator.
+
+mod catch_up;
+pub(crate) mod healing;
+mod retention;
+mod scrubbing;
+
+use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::admission::resources::Resources;
+use super::context::Context;
+use super::log::durability::Durability;
+use super::log::writer::Write;
+use super::messages::{DiskRead, Effect, HealingTask, Question, ReaderRepair, RepairEvent, Work};
+use super::peer::{PeerMessage, RepairMessage};
+use super::quota::gate::Gate;
+use super::status::healing::HealingStatus;
+use catch_up::CatchUp;
+use healing::Healing;
+use plimsoll_core::id::{GroupId, NodeId};
+use plimsoll_core::limits::APPEND_BYTES_MAX;
+use plimsoll_core::thunk::Level;
+use plimsoll_core::time::{Monotonic, Now};
+use plimsoll_protocol::message::Fetch;
+use retention::Retention;
+use scrubbing::Scrubbing;
+
+/// How often a worker that has met damage tries again.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+
+/// So many reads of the log may wait at the reader. Further requests are dropped, and repeated.
+const LOG_READS_MAX: usize = 64;
+
+#[derive(Debug, Default)]
+pub(crate) struct Repair {
+    pub(crate) healing: Healing,
+    pub(crate) catch_up: CatchUp,
+    pub(crate) retention: Retention,
+    scrubbing: Scrubbing,
+    /// Whether the worker has yet to say what a scrub has found.
+    awaits_worker: bool,
+    /// How many reads of the log for peers the reader has not answered.
+    log_reads: usize,
+    /// Whether the status that the gate shows is out of date.
+    has_news: bool,
+    look_at: Monotonic,
+    wake_at: Option<Monotonic>,
+}
+
+impl Repair {
+    pub(crate) fn wake_at(&self) -> Monotonic {
+        self.wake_at.unwrap_or(Monotonic::NEVER)
+    }
+
+    /// Takes a peer's message about a group. Only a process whose stores can heal answers.
+    pub(crate) fn on_message<C>(
+        &mut self,
+        cx: &Context,
+        resources: &Resources<C>,
+        (from, group, message): (NodeId, GroupId, RepairMessage),
+        now: Now,
+        effects: &mut Vec<Effect<C>>,
+    ) {
+        let Some(node) = cx.holder(group).filter(|_| cx.damage().archive().is_some()) else {
+            return;
+        };
+        let task = match message {
+            RepairMessage::WantRows(id, wanted) => HealingTask::Serve(from, id, wanted),
+            RepairMessage::Rows(id, found) if id.incarnation == cx.root.run() && node.holders().contains(&from) => {
+                HealingTask::Mend(id.number, found)
+            }
+            RepairMessage::Flush(above) if node.flushed() <= above => HealingTask::Flush,
+            RepairMessage::WantRecords(fetch, bytes_max) if self.log_reads < LOG_READS_MAX => {
+                return self.serve_records(cx, resources, (from, group, fetch, bytes_max), now, effects);
+            }
+            RepairMessage::Rows(..) | RepairMessage::Flush(_) | RepairMessage::WantRecords(..) => return,
+            // The protocol has got them with their frame, see `CatchUp::on_frame`.
+            RepairMessage::Records(..) => return,
+        };
+        self.healing.give_worker(cx, group, task, effects);
+    }
+
+    fn serve_records<C>(
+        &mut self,
+        cx: &Context,
+        resources: &Resources<C>,
+        (to, group, fetch, bytes_max): (NodeId, GroupId, Fetch, u32),
+        now: Now,
+        effects: &mut Vec<Effect<C>>,
+    ) {
+        if !self
+            .retention
+            .lease(cx, resources, (group, to), fetch.after, now.monotonic)
+        {
+            let none = PeerMessage::Repair(group, RepairMessage::Records(fetch, None));
+            return cx.send(to, none, now, effects);
+        }
+        self.log_reads += 1;
+        effects.push(Effect::Ask(Question::Repair(ReaderRepair(DiskRead::Records {
+            to,
+            group,
+            upto: cx.node_of(group).settled_upto(&fetch),
+            fetch,
+            bytes_max: APPEND_BYTES_MAX.min(bytes_max as usize),
+        }))));
+    }
+
+    pub(crate) fn on_event<C>(&mut self, cx: &Context, event: RepairEvent, now: Now, effects: &mut Vec<Effect<C>>) {
+        let answer = match event {
+            RepairEvent::TaskDone(answer) => {
+                self.healing.on_task_done();
+                answer
+            }
+            RepairEvent::RecordsRead(to, group, message) => {
+                self.log_reads = self.log_reads.checked_sub(1).expect("each read is answered once");
+                Some((to, group, message))
+            }
+            RepairEvent::Scrubbed { bytes, is_complete } => {
+                self.awaits_worker |= is_complete && self.scrubbing.is_urgent;
+                self.scrubbing.on_step(bytes, is_complete, now.monotonic);
+                // The worker then reports the condition of every replica.
+                if let Some(alarm) = cx.damage().alarm().filter(|_| is_complete) {
+                    alarm.store(true, Ordering::Release);
+                }
+                None
+            }
+            RepairEvent::Conditions(all) => {
+                self.awaits_worker = false;
+                self.healing.on_conditions(cx.id(), all, now.monotonic);
+                None
+            }
+            // The alarm stays raised until the worker looks, and `tend` has it do so.
+            RepairEvent::DamageFound => return,
+        };
+        self.has_news = true;
+        if let Some((to, group, message)) = answer {
+            cx.send(to, PeerMessage::Repair(group, message), now, effects);
+        }
+    }
+
+    /// Does what is due after an input. Returns why the replica must stop, if nothing can heal it.
+    pub(crate) fn tend<C>(
+        &mut self,
+        cx: &mut Context,
+        (gate, resources, log): (&Gate, &Resources<C>, &mut Durability),
+        now: Now,
+        effects: &mut Vec<Effect<C>>,
+    ) -> Option<String> {
+        let (damage, at) = (cx.damage(), now.monotonic);
+        damage.archive()?;
+        if !damage.may_push.load(Ordering::Relaxed) && cx.level() >= Level::PIPELINED_SNAPSHOTS {
+            damage.may_push.store(true, Ordering::Relaxed);
+        }
+        if std::mem::take(&mut self.has_news) || gate.wants_scrub.load(Ordering::Acquire) {
+            self.show(cx, gate, at);
+        }
+        if let Some(read) = self.scrubbing.next(at) {
+            effects.push(Effect::Ask(Question::Repair(ReaderRepair(read))));
+        }
+        let is_catching_up = self.catch_up.is_under_way();
+        let is_damaged = self.healing.has_damage() || damage.is_alarmed();
+        if is_catching_up {
+            self.catch_up.tend(cx, resources.budget(), now, effects);
+        }
+        let mut failure = None;
+        if is_damaged {
+            let escalates = self.healing.is_escalation_due(at);
+            failure = self.healing.tend(cx, escalates, now, effects);
+            if escalates {
+                self.show(cx, gate, at);
+                self.healing.replace_damaged_log(cx, log, effects);
+            }
+        }
+        let is_busy = is_damaged || is_catching_up;
+        if is_busy && at >= self.look_at {
+            self.look_at = at.plus(LOOK_EVERY);
+            let retries = self.healing.is_blocked() || cx.damage().is_alarmed();
+            effects.extend(retries.then_some(Effect::Work(Work::Resume)));
+        }
+        let look_at = is_busy.then_some(self.look_at);
+        self.wake_at = look_at.into_iter().chain(self.scrubbing.due_at).min();
+        failure
+    }
+
+    /// What the log may drop after so many new bytes: its floor, and the entries to write again.
+    pub(crate) fn plan_prune<C>(
+        &mut self,
+        cx: &Context,
+        resources: &Resources<C>,
+        bytes: usize,
+        now: Monotonic,
+    ) -> Write {
+        let (floor, mut restated) = cx.host.restate(&cx.root);
+        let floor = self.retention.lower_floor(cx, resources, (floor, bytes), now);
+        let floor = self.healing.floor_of_damaged_log(cx, &mut restated).unwrap_or(floor);
+        Write::Prune { floor, restated }
+    }
+
+    /// Brings the status in the gate up to date, and begins the scrub that an operator asks for.
+    fn show(&mut self, cx: &Context, gate: &Gate, now: Monotonic) {
+        self.healing.note_log_damage(cx);
+        let mut shown = gate.healing.lock().unwrap_or_else(PoisonError::into_inner);
+        if gate.wants_scrub.swap(false, Ordering::AcqRel) {
+            self.scrubbing.urge(now);
+        }
+        let damaged = self.healing.damaged();
+        if damaged == 0 && shown.damaged > 0 {
+            tracing::info!(node = %cx.id(), "all damage is healed");
+        }
+        *shown = HealingStatus {
+            damaged,
+            healed: shown.healed + shown.damaged.saturating_sub(damaged),
+            scrubs: self.scrubbing.completed,
+            scrubbed_bytes: self.scrubbing.bytes,
+            is_scrubbing: self.scrubbing.is_urgent || self.awaits_worker,
+            transfer: self.healing.transfer(),
+            warning: self.healing.warning(),
+        };
+    }
+}

@@ -1,0 +1,417 @@
+//! Which build the engine takes for the active one: it marks calls, switches, and reports.
+//!
+//! None of this is needed for safety. A wrong mark makes a call void, and each switch checks the
+//! one before it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bincode::{Decode, Encode};
+
+use super::takeover::{Takeover, may_declare_tables};
+use super::trusting::{Trusting, names_trust};
+use crate::engine::context::Context;
+use crate::engine::messages::Effect;
+use crate::engine::peer::PeerMessage;
+use plimsoll_core::codec::plain_value;
+use plimsoll_core::groups::Rule;
+use plimsoll_core::groups::implied::lacking_rules;
+use plimsoll_core::id::NodeId;
+use plimsoll_core::maps::IntoMap;
+use plimsoll_core::quorum::majority;
+use plimsoll_core::record::Submitted;
+use plimsoll_core::record::marks::Marked;
+use plimsoll_core::record::stamp;
+use plimsoll_core::thunk::Level;
+use plimsoll_core::thunk::build::{self, Active, Build};
+use plimsoll_core::thunk::job::MAINTENANCE_PREFIX;
+use plimsoll_core::time::{Hlc, Monotonic, Now};
+use plimsoll_core::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_protocol::host::HostInput;
+use plimsoll_protocol::node::{Node, Standing};
+use plimsoll_protocol::{Doubt, Input, Refusal, Reply};
+
+pub(super) const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// How much later each further node of a build tries to switch.
+const STAGGER: Duration = Duration::from_millis(300);
+/// The pause after a refused switch, since the rows that stand in its way may be corrected.
+const REFUSED_FOR: Duration = Duration::from_secs(2);
+/// How long a node waits for the declarations that have led to the last switch.
+const DECLARATIONS_WITHIN: Duration = Duration::from_secs(5);
+const ANNOUNCE_EVERY: Duration = Duration::from_millis(100);
+
+/// What a node knows of the builds in its cluster.
+#[derive(Clone, Debug, Default, Encode, Decode)]
+pub struct Rollout {
+    /// Its own build.
+    pub own: Option<Build>,
+    /// `None` before the first switch.
+    pub active: Option<Arc<Active>>,
+    /// What each member has declared last.
+    pub members: BTreeMap<NodeId, Option<Build>>,
+    /// The fewest members of the active build that run in any group.
+    pub evaluators: usize,
+    /// Whether in some group no majority has the active build, running or not.
+    pub is_minority: bool,
+    /// How many records of each thunk that it has issued needed wider claims.
+    pub misses: BTreeMap<String, u64>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Builds {
+    /// How many switches this node has declared as applied.
+    declared: u32,
+    look_at: Monotonic,
+    announce_at: Monotonic,
+    /// When to submit the switch to this build; `None` unless one is due.
+    switch_at: Option<Monotonic>,
+    is_switching: bool,
+    rules: Rules,
+    /// Why the last switch to this build was refused.
+    refusal: Option<String>,
+    /// When this node last had others issue its calls.
+    forwarded_at: Option<Monotonic>,
+    pub(crate) trusting: Trusting,
+    pub(super) takeover: Takeover,
+    /// The copy of the rollout that other threads read.
+    pub(crate) shown: Arc<Mutex<Rollout>>,
+}
+
+/// How far the late rules for the tables of a switch have come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Rules {
+    #[default]
+    Untried,
+    UnderWay,
+    Tried,
+}
+
+/// What a node does next to make its build the active one.
+#[derive(Debug)]
+pub(crate) enum SwitchStep {
+    /// Add these sets of rules, before anything is written in their ranges.
+    Place(Vec<Vec<Rule>>),
+    Submit(Transaction),
+}
+
+impl Builds {
+    pub(super) fn wake_at(&self) -> Monotonic {
+        self.switch_at.map_or(Monotonic::NEVER, |_| self.look_at)
+    }
+
+    /// Puts a transaction under the rules of the cluster's level, and names the build that runs it.
+    pub(crate) fn stamp(&self, cx: &Context, transaction: &mut Transaction) {
+        stamp(transaction, cx.level());
+        Marked::take(&mut transaction.footprint);
+        let is_switch = build::is_switch(&transaction.thunk);
+        let is_bound = is_switch || cx.active.is_some();
+        // An upgraded cluster marks no call before its first switch, since a node that has yet to
+        // learn of the level would repeat an id with another content.
+        if let Some(build) = cx.registry.build().or(cx.active_build())
+            && (is_bound || cx.first_level >= Level::SCHEMAS)
+            && let call = Submitted::parse(&transaction.thunk, &transaction.arguments)
+            && (is_switch || call.is_of_program())
+        {
+            // Separately compiled members that cannot switch each run the call with their own code.
+            let is_named =
+                is_bound || self.switch_at.is_some() || !cx.root.has_mixed_builds() || may_serve_alone(cx, build);
+            let build = is_named.then_some(build);
+            let content = cx.registry.content_by_name(&call).unwrap_or_else(|| call.content());
+            Marked { build, content }.put(&mut transaction.footprint);
+        }
+    }
+
+    /// The reply to a call that was made at `since`. If it was void, its handle submits it again.
+    pub(crate) fn unless_void(&self, reply: Reply, node: NodeId, since: Monotonic) -> Reply {
+        match reply {
+            Reply::Settled(Settlement {
+                outcome: Outcome::Aborted(Abort::Void { index, .. }),
+                ..
+            }) => match index {
+                // A second coordinator may yet issue it.
+                _ if self.forwarded_at >= Some(since) => Reply::Unknown(Doubt::Behind { node }),
+                Some(index) => Reply::Refused(Refusal::IndexBuilding { index }),
+                None => Reply::Refused(Refusal::Behind { node }),
+            },
+            reply => reply,
+        }
+    }
+
+    /// What the node declares to its peers.
+    pub(crate) fn declaration(&self, cx: &Context) -> HostInput {
+        let build = cx.registry.build().map(|build| build.declared(self.declared));
+        let mut thunks = Vec::from_iter(cx.registry.ids().cloned().chain(build));
+        thunks.sort();
+        HostInput::Node(Input::Declare { thunks })
+    }
+
+    /// Takes what the worker has published since the last call, if anything.
+    pub(crate) fn on_applied(&mut self, cx: &mut Context) {
+        let Some(applied) = cx.findings.take_applied() else {
+            return;
+        };
+        if applied.active != cx.applied.active {
+            for active in applied.active.values() {
+                self.learn(cx, Arc::clone(active));
+            }
+            self.look_at = Monotonic(0);
+        }
+        cx.host
+            .note_switched(&mut cx.root, |group| applied.active.contains_key(&group));
+        cx.applied = applied;
+    }
+
+    /// Takes a peer's word of a switch, which a node that holds no group would never apply.
+    pub(crate) fn on_announced(&mut self, cx: &mut Context, from: NodeId, active: Arc<Active>) {
+        if cx.root.all_members().contains(&from) {
+            self.learn(cx, active);
+        }
+    }
+
+    fn learn(&mut self, cx: &mut Context, active: Arc<Active>) {
+        if active.switches > cx.switches() {
+            tracing::info!(build = %active.build, switches = active.switches, "this build is active");
+            (cx.active, self.refusal, self.look_at) = (Some(active), None, Monotonic(0));
+        }
+    }
+
+    /// Takes the reply to this node's switch.
+    pub(crate) fn on_switched(&mut self, reply: &Reply, now: Monotonic) {
+        assert!(self.is_switching, "only a switch that was submitted is answered");
+        let pause = match reply {
+            Reply::Settled(settlement) => match &settlement.outcome {
+                Outcome::Committed(_) => STAGGER,
+                Outcome::Aborted(Abort::Stale { .. } | Abort::Void { .. }) => LOOK_EVERY,
+                Outcome::Aborted(abort) => {
+                    if self.refusal.replace(abort.to_string()).is_none() {
+                        tracing::error!(why = %abort, "the switch to this build is refused");
+                    }
+                    REFUSED_FOR
+                }
+            },
+            _ => LOOK_EVERY,
+        };
+        (self.is_switching, self.switch_at) = (false, Some(now.plus(pause)));
+    }
+
+    /// Takes the reply to this node's late rules. The switch goes on whatever it is.
+    pub(crate) fn on_placed(&mut self, reply: &Reply) {
+        assert_eq!(
+            self.rules,
+            Rules::UnderWay,
+            "only rules that were proposed are answered"
+        );
+        let why = match reply {
+            Reply::Refused(refusal) => Some(refusal.to_string()),
+            Reply::Unknown(_) => Some("the cluster did not decide in time".to_owned()),
+            _ => None,
+        };
+        if let Some(why) = why {
+            tracing::warn!(
+                why,
+                "a table or index is not stored by partition, so its transactions span groups"
+            );
+        }
+        (self.rules, self.look_at) = (Rules::Tried, Monotonic(0));
+    }
+
+    /// Notes a step of the engine, and returns whether it is time for the periodic work.
+    pub(super) fn on_step(&mut self, cx: &Context, now: Monotonic) -> bool {
+        if !cx.root.membership().is_coordinator(cx.id()) {
+            self.forwarded_at = Some(now);
+        }
+        let is_due = now >= self.look_at;
+        if is_due {
+            self.look_at = now.plus(LOOK_EVERY);
+        }
+        is_due
+    }
+
+    /// Declares how many switches all replicas here have applied, if that has changed.
+    pub(super) fn declare_applied(&mut self, cx: &mut Context) {
+        let applied = |(group, _)| cx.applied.active.get(&group).map_or(0, |active| active.switches);
+        let applied = cx.owners().filter(|(_, node)| node.is_member()).map(applied).min();
+        let applied = applied.unwrap_or(cx.switches());
+        if std::mem::replace(&mut self.declared, applied) != applied {
+            cx.inputs.push(self.declaration(cx));
+        }
+    }
+
+    /// The next step of the switch to `own`, if it is this node's turn.
+    pub(super) fn next_switch(&mut self, cx: &Context, own: Build, now: Now) -> Option<SwitchStep> {
+        if self.rules == Rules::UnderWay {
+            return None;
+        }
+        if !should_take_over(cx, &self.takeover, own, now.monotonic) {
+            (self.switch_at, self.rules) = (None, Rules::Untried);
+            return None;
+        }
+        let peers = cx.running(own, &cx.root.membership().members, now.monotonic);
+        let rank = peers.filter(|node| *node < cx.id()).count();
+        let due_at = *self.switch_at.get_or_insert(now.monotonic.plus(STAGGER * rank as u32));
+        let due_at = due_at.plus(STAGGER * self.takeover.rank(cx, own, now.monotonic) as u32);
+        let due_at = if may_be_outdated(cx, own) {
+            due_at.plus(DECLARATIONS_WITHIN)
+        } else {
+            due_at
+        };
+        if self.is_switching || now.monotonic < due_at || !may_switch(cx, now.monotonic) {
+            return None;
+        }
+        let layout = cx.host.layout();
+        if self.rules == Rules::Untried && layout.seating().is_some() && cx.level() >= Level::LATE_RULES {
+            let sets = lacking_rules(&cx.registry, layout.map());
+            if !sets.is_empty() {
+                self.rules = Rules::UnderWay;
+                return Some(SwitchStep::Place(sets));
+            }
+        }
+        self.is_switching = true;
+        let seed = [cx.id().number().into(), now.wall.0, own.bits()].map(u64::to_le_bytes);
+        let mut active = Active {
+            build: own,
+            switches: cx.switches() + 1,
+            thunks: cx.registry.described(cx.active.as_deref()),
+        };
+        // A node of 0.3.0 would take these for thunks of the program.
+        if names_trust(cx) {
+            // The node's own declaration may still be waiting for its stamp.
+            let all = cx.registry.ids();
+            active.list_tables(all.filter(|thunk| thunk.name.starts_with(MAINTENANCE_PREFIX)));
+        }
+        Some(SwitchStep::Submit(Transaction {
+            id: cx.own_id(seed.as_flattened(), now),
+            thunk: build::switch(),
+            arguments: plain_value(&active),
+            footprint: Footprint::new().write(Active::key()),
+        }))
+    }
+
+    /// Tells the live members that have not applied the last switch of it.
+    pub(super) fn announce<C>(&mut self, cx: &Context, now: Now, effects: &mut Vec<Effect<C>>) {
+        let Some(active) = cx.active.as_ref().filter(|_| self.announce_at <= now.monotonic) else {
+            return;
+        };
+        self.announce_at = now.monotonic.plus(ANNOUNCE_EVERY);
+        for member in cx.root.all_members() {
+            let lags = cx.root.switches_of(member).is_some_and(|count| count < active.switches);
+            if member != cx.id() && lags && cx.hears(member, now.monotonic) {
+                cx.send(member, PeerMessage::Active(Arc::clone(active)), now, effects);
+            }
+        }
+    }
+
+    /// Why the next node of a deploy must not be stopped yet, if so.
+    pub(super) fn switching(&self, cx: &Context, now: Monotonic) -> Option<Standing> {
+        let (own, active) = (cx.registry.build()?, cx.active.as_ref()?);
+        let lags = |member: &&NodeId| cx.root.switches_of(**member) < Some(active.switches);
+        let is_unconfirmed = |(_, node): (_, &Node)| {
+            let members = &node.membership().members;
+            members.len() - members.iter().filter(lags).count() < majority(members.len())
+                && members.iter().filter(lags).any(|member| cx.root.hears_at(*member, now))
+        };
+        let is_switching = match own == active.build {
+            // The first switch replaces no build.
+            true => active.switches > 1 && cx.owners().any(is_unconfirmed),
+            false => should_take_over(cx, &self.takeover, own, now) || cx.root.awaits_builds(now),
+        };
+        is_switching.then(|| Standing::Switching {
+            refusal: self.refusal.clone(),
+        })
+    }
+
+    /// Brings the copy for other threads up to date.
+    pub(super) fn show(&self, cx: &Context, now: Monotonic) {
+        let (rollout, mut shown) = (Rollout::of(cx, now), self.shown());
+        let misses = std::mem::take(&mut shown.misses);
+        *shown = Rollout { misses, ..rollout };
+    }
+
+    /// Counts a record of this thunk that has needed wider claims.
+    pub(crate) fn count_miss(&self, thunk: &ThunkId) {
+        *self.shown().misses.entry(thunk.name.to_string()).or_default() += 1;
+    }
+
+    fn shown(&self) -> MutexGuard<'_, Rollout> {
+        self.shown.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Rollout {
+    /// Everything except the misses, which are counted in the copy that is shown.
+    pub(crate) fn of(cx: &Context, now: Monotonic) -> Self {
+        let groups = || cx.owners().map(|(_, node)| &node.membership().members);
+        let evaluators = |members: &[NodeId], must_be_live: bool| {
+            let counts = |member: &&NodeId| !cx.follows(**member) && (!must_be_live || cx.can_evaluate(**member, now));
+            members.iter().filter(counts).count()
+        };
+        let members = cx.root.all_members().into_iter();
+        Self {
+            own: cx.registry.build(),
+            active: cx.active.clone(),
+            members: members.map(|member| (member, cx.root.build_of(member))).into_map(),
+            evaluators: groups()
+                .map(|members| evaluators(members, true))
+                .min()
+                .unwrap_or_default(),
+            is_minority: groups().any(|members| evaluators(members, false) < majority(members.len())),
+            misses: BTreeMap::new(),
+        }
+    }
+}
+
+/// Whether `own` should become the active build. A member of which nothing is known counts for the
+/// one that is active.
+fn should_take_over(cx: &Context, takeover: &Takeover, own: Build, now: Monotonic) -> bool {
+    let active = cx.active_build();
+    if active == Some(own) || !cx.root.is_member() || cx.level() < Level::SCHEMAS {
+        return false;
+    }
+    let members = cx.root.all_members();
+    let count = |build| {
+        let has_it = |member: &&NodeId| cx.root.build_of(**member).or(active) == Some(build);
+        members.iter().filter(has_it).count()
+    };
+    let outnumbers = match active {
+        Some(active) => count(own) > count(active),
+        None => count(own) >= majority(members.len()) && cx.registry.has_program(),
+    };
+    let fills_vacancy = takeover.is_due(cx) && (active.is_some() || cx.registry.has_program());
+    (outnumbers || fills_vacancy) && cx.can_serve(own, now) && (!names_trust(cx) || may_declare_tables(cx, cx.id()))
+}
+
+/// Whether a build can run calls although it has no majority.
+fn may_serve_alone(cx: &Context, build: Build) -> bool {
+    let has_it = |member: &NodeId| cx.root.build_of(*member) == Some(build);
+    names_trust(cx)
+        && cx
+            .owners()
+            .all(|(_, node)| node.membership().members.iter().any(has_it))
+}
+
+/// Whether the count for `own` may rest on declarations that members have replaced. A node that was
+/// cut off can learn of a switch before it learns who has changed builds, and would undo the
+/// switch.
+fn may_be_outdated(cx: &Context, own: Build) -> bool {
+    let Some(active) = &cx.active else { return false };
+    let declared = |member: NodeId| cx.root.build_of(member).zip(cx.root.switches_of(member));
+    let others = cx.root.all_members().into_iter().filter(|member| *member != cx.id());
+    let others = Vec::from_iter(others.filter_map(declared));
+    let is_from_before = |(build, switches): &(Build, u32)| *build == own && *switches < active.switches;
+    others.iter().any(is_from_before) && !others.contains(&(active.build, active.switches))
+}
+
+/// Whether a switch would be evaluated at once, or could else be voided. Any other switch would
+/// leave a rollback waiting for this build.
+fn may_switch(cx: &Context, now: Monotonic) -> bool {
+    // Members that lost power together each doubt all records below their own last ceiling.
+    let is_in_doubt = cx.start.has_doubt && now.since(cx.start.at) < cx.root.profile().ceiling_ahead;
+    // A record from before the restart may wait for the active build.
+    let backlog = cx.start.highest_record.max(cx.root.epoch_start());
+    let has_passed = |(_, node): (_, &Node)| {
+        node.others_evaluated().max(node.is_member().then(|| node.evaluated())) >= Some(backlog)
+    };
+    cx.root.is_settled_in(now)
+        && (cx.active.is_none() && cx.start.highest_record == Hlc::ZERO || !is_in_doubt && cx.owners().all(has_passed))
+}

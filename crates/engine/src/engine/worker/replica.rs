@@ -1,0 +1,601 @@
+//! One group's replica at the worker: its state, its batches, and its tasks.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::held::{self, Held};
+use super::helper;
+use crate::engine::state::findings::Findings;
+use crate::engine::state::pages::part_of;
+use crate::engine::state::pieces::Pieces;
+use crate::engine::state::published::Publisher;
+use crate::engine::state::shared::Shared;
+
+use super::credit::Credit;
+use crate::engine::messages::{Done, Dump, Prices, Question, Task};
+use crate::executor::{BatchRun, Computed, Journal, Pager, Partners, Turn, lacking};
+use crate::replica::{Recent, ReplicaState};
+use plimsoll_core::groups::{Given, GroupBug, Route};
+use plimsoll_core::handoff::{Batch, Evaluated};
+use plimsoll_core::id::{GroupId, NodeId};
+use plimsoll_core::key::Key;
+use plimsoll_core::limits::{DIGEST_INTERVAL, READS_WAITING_MAX};
+use plimsoll_core::query::Query;
+use plimsoll_core::record::Header;
+use plimsoll_core::record::marks::copy_of;
+use plimsoll_core::thunk::build::Build;
+use plimsoll_core::thunk::job::Outlook;
+use plimsoll_core::thunk::{Restoring, View};
+use plimsoll_core::time::{Hlc, Timestamp};
+use plimsoll_core::transaction::{ThunkId, Transaction};
+use plimsoll_protocol::host::News;
+use plimsoll_protocol::message::ReadId;
+use plimsoll_protocol::{Input, SyncMark};
+use plimsoll_store::versions::mending::Mending;
+use plimsoll_store::{History, StoreError, Versions, hurry};
+
+#[derive(Debug)]
+pub(super) struct Replica<S> {
+    pub(super) shared: Arc<Shared<S>>,
+    node: NodeId,
+    /// Tells readers how far the state is in the notes. For the root group the engine does that.
+    noted: Option<Publisher>,
+    /// The batches that are not done, each with the log entries that were written before it.
+    pub(super) backlog: VecDeque<(Arc<Batch>, SyncMark)>,
+    /// Whether the backlog goes on only with new credit.
+    pub(super) awaits_credit: bool,
+    /// The time before which evaluation has stopped, and the thunk that is missing there.
+    stands_before: Option<(Hlc, ThunkId)>,
+    /// What the record in turn waits for, if that is up to the engine.
+    wait: Option<(Timestamp, Wait)>,
+    held: Held,
+    is_quarantined: bool,
+    /// Reads that wait for a record, each with the time by which its rows must not have expired.
+    reads: BTreeMap<ReadId, (Query, Option<Hlc>)>,
+    /// What the engine has not been told yet.
+    pub(super) news: Vec<News>,
+    pub(super) prices: Prices,
+    /// The recent transactions, for a dump.
+    pub(super) recent: Recent,
+    /// The count of changes of the schedule at the last look; `None` if the next look is due
+    /// anyway.
+    schedule_seen: Option<u64>,
+    /// The bound at which the last flush began, and the processor time of the worker until then.
+    pub(super) flush_begun: (Hlc, Duration),
+    /// Whether a record was applied since then.
+    pub(super) has_records: bool,
+    pieces: Pieces,
+    pub(super) healing: Healing,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Wait {
+    /// The result of another build.
+    Result(Build),
+    /// A majority that has its result.
+    Majority,
+}
+
+/// How a replica stands with damage.
+#[derive(Debug, Default)]
+pub(super) struct Healing {
+    /// The record that has met it, with its result if that only could not be applied.
+    pub(super) blocked: Option<Timestamp>,
+    unapplied: Option<Computed>,
+    pub(super) mending: Option<Mending>,
+    /// The number of its next question, and how many attempts in a row have failed.
+    pub(super) question: u64,
+    pub(super) failures: usize,
+    /// Whether to flush although nothing is new.
+    pub(super) wants_flush: bool,
+}
+
+impl<S: ReplicaState> Replica<S> {
+    /// Every replica begins so, whether it is opened, has moved here, or has got a snapshot.
+    pub(super) fn start(node: NodeId, shared: Arc<Shared<S>>) -> Self {
+        shared.pipeline().open(shared.id);
+        Self {
+            noted: (shared.id != GroupId::ROOT).then(|| Publisher::new(Arc::clone(shared.published()))),
+            shared,
+            node,
+            backlog: VecDeque::new(),
+            awaits_credit: false,
+            stands_before: None,
+            wait: None,
+            held: Held::default(),
+            is_quarantined: false,
+            reads: BTreeMap::new(),
+            news: Vec::new(),
+            prices: Prices::default(),
+            recent: Recent::default(),
+            schedule_seen: None,
+            flush_begun: Default::default(),
+            has_records: false,
+            pieces: Pieces::default(),
+            healing: Healing::default(),
+        }
+    }
+
+    /// The record in turn, if it waits for the result of another build.
+    pub(super) fn awaited(&self) -> Option<(Timestamp, Build)> {
+        match self.wait? {
+            (at, Wait::Result(build)) => Some((at, build)),
+            (_, Wait::Majority) => None,
+        }
+    }
+
+    /// See [`Applied::held`](crate::engine::state::findings::Applied::held).
+    pub(super) fn held(&self) -> Option<RangeInclusive<Timestamp>> {
+        let (at, _) = self.wait.filter(|(_, wait)| *wait == Wait::Majority)?;
+        Some(at..=self.held.last().filter(|last| *last >= at)?)
+    }
+
+    pub(super) fn flushed(&self) -> Hlc {
+        self.shared.read().executor().versions().flushed()
+    }
+
+    /// Lets the versions use the files that the cluster's level allows.
+    pub(super) fn heed_level(&self, findings: &Findings) {
+        if let Some(state) = self.shared.read().on_disk().filter(|_| findings.may_divide_runs()) {
+            state.versions().allow_dividing();
+            state.versions().allow_compressing();
+        }
+    }
+
+    fn add(&mut self, batch: Arc<Batch>, void: &[Timestamp], behind: SyncMark) {
+        self.shared.pipeline().claim(self.shared.id, &batch, void);
+        self.backlog.push_back((batch, behind));
+    }
+
+    /// Carries out a task, except for evaluating. `root` is the state of the root group.
+    pub(super) fn take(&mut self, task: Task, root: &Shared<S>, behind: SyncMark) -> Result<Option<Dump>, StoreError> {
+        let (group, pipeline, shared) = (self.shared.id, root.pipeline(), Arc::clone(&self.shared));
+        let status = |id| shared.read().status(id).ok();
+        match task {
+            Task::Evaluate { batch, void } => self.add(batch, &void, behind),
+            Task::Receive(giver, given) => {
+                let is_awaited = |at| pipeline.ask_partners(group, |all| all.awaited(at).contains(giver));
+                let is_lost = |(at, given): &&(_, Given)| *given == Given::Forgotten && is_awaited(*at);
+                let lost = given.iter().rfind(is_lost);
+                self.news.extend(lost.map(|(at, _)| News::Forgotten(*at)));
+                pipeline.receive(group, giver, given);
+            }
+            Task::Recall => {
+                // Without credit it could not use the answers yet.
+                let missing = (!self.awaits_credit).then(|| pipeline.ask_partners(group, Partners::missing));
+                self.news.push(News::Missing(missing.unwrap_or_default()));
+            }
+            Task::Answer(to, records) => {
+                let answerable = pipeline.ask_partners(group, |all| all.answerable(&records));
+                let locked = shared.read();
+                let given = locked
+                    .executor()
+                    .unless_failed(answerable.read(locked.executor().versions()));
+                // Also after damage, since the host passes on no further question until then.
+                self.news.push(News::Answered(to, given.unwrap_or_default()));
+            }
+            Task::Read { id, query, live_at } => _ = self.reads.insert(id, (query, live_at)),
+            Task::ServeChunk { to, epoch, request } => {
+                let served = self
+                    .pieces
+                    .serve(&shared, to, request)?
+                    .into_iter()
+                    .map(|bytes| Input::ChunkServed { to, epoch, bytes });
+                self.news.extend(served.map(News::Node));
+            }
+            Task::AddChunk(bytes) => {
+                let taken = shared.write().add(&bytes)?;
+                self.news.push(News::Node(Input::ChunkTaken(taken)));
+            }
+            Task::DiscardChunks => shared.write().discard()?,
+            Task::Restore(bound) => {
+                pipeline.remove(group);
+                shared.write().restore(bound)?;
+                assert_eq!(shared.read().evaluated(), bound, "a snapshot is installed at its bound");
+                pipeline.notes().lift_quarantine(group);
+                let before = std::mem::replace(self, Self::start(self.node, shared));
+                (self.news, self.flush_begun) = (before.news, before.flush_begun);
+                self.healing.question = before.healing.question + 1;
+                self.news.push(News::Node(Input::Restored { bound }));
+            }
+            Task::Quarantine(divergence) => {
+                // Its contributions would spoil the other replicas here.
+                self.is_quarantined = group != GroupId::ROOT;
+                pipeline.stop(group);
+                pipeline.notes().quarantine(group, divergence.clone());
+                return Ok(Some(Dump {
+                    boundary: divergence.own.boundary,
+                    transactions: self.recent.suspects(&divergence),
+                    text: self.recent.dump(self.node, &divergence, status),
+                }));
+            }
+            Task::Dump { partner, boundary } => {
+                let above = boundary.minus(DIGEST_INTERVAL);
+                let layout = pipeline.layout_at(boundary).expect("it has partners");
+                let mut text =
+                    format!("{group} and {partner} computed different results between {above} and {boundary}.\n");
+                let is_shared = |transaction: &Transaction| {
+                    let evaluators = Route::of(transaction, layout.map()).evaluators;
+                    evaluators.contains(group) && evaluators.contains(partner)
+                };
+                let transactions = self.recent.list(&mut text, (above, boundary), is_shared, status);
+                return Ok(Some(Dump {
+                    boundary,
+                    transactions,
+                    text,
+                }));
+            }
+            Task::Create | Task::Delete => unreachable!("the worker itself adds and removes replicas"),
+        }
+        if self.reads.len() > READS_WAITING_MAX {
+            self.reads.pop_first();
+        }
+        Ok(None)
+    }
+
+    /// Applies records as far as other groups and the credit allow. `behind` gets the log entries
+    /// that they rest on. The state is shared while a thunk runs, and locked only to apply a
+    /// result.
+    pub(super) fn evaluate(&mut self, credit: &mut Credit, behind: &mut SyncMark) -> Result<(), StoreError> {
+        let (shared, group) = (Arc::clone(&self.shared), self.shared.id);
+        let pipeline = shared.pipeline();
+        self.awaits_credit = false;
+        self.healing.blocked = self.is_unusable().then(|| Timestamp::last_at(Hlc::MAX));
+        if self.healing.blocked.is_some() {
+            return Ok(());
+        }
+        while let Some((batch, mark)) = self.backlog.front().filter(|_| !self.is_quarantined).cloned() {
+            let mut run = shared.read().executor().begin(&batch);
+            run = run.journalled(pipeline.journal().clone());
+            self.stand_still(&mut run);
+            let mut applied = shared.read().executor().applied();
+            while let Some(at) = run.upcoming() {
+                // A bound covers all records of its time, or none.
+                self.awaits_credit = credit.is_spent() && at.hlc > applied.hlc;
+                if self.awaits_credit || !self.apply_next(&mut run, (at, batch.upto), credit) {
+                    break;
+                }
+                (applied, *behind, self.has_records) = (at, mark.max(*behind), true);
+            }
+            if let Some(at) = run.upcoming() {
+                pipeline.leave(group, at, &mut run);
+                return self.check();
+            }
+            if self.is_unusable() {
+                return Ok(());
+            }
+            *behind = mark.max(*behind);
+            self.finish(&batch, run)?;
+            // The root group's callers are answered by this report, which must not wait for a slow
+            // thunk in the next batch.
+            if group == GroupId::ROOT {
+                self.awaits_credit = !self.backlog.is_empty();
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// If the record in turn is held, this gets its result and those of the records that can follow
+    /// before it is applied.
+    #[inline]
+    pub(super) fn hold(&mut self) {
+        if let Some((turn, Wait::Majority)) = self.wait
+            && !self.is_quarantined
+            && self.healing.blocked.is_none()
+        {
+            self.hold_from(turn);
+        }
+    }
+
+    #[cold]
+    fn hold_from(&mut self, turn: Timestamp) {
+        self.held.pass_below(turn);
+        let last = self.held.last();
+        let records = self.backlog.iter().flat_map(|(batch, _)| {
+            let first = batch.records.partition_point(|(at, _)| *at < turn || Some(*at) <= last);
+            batch.records[first..].iter().map(|record| (record, batch.upto))
+        });
+        self.held.extend(&self.shared, records);
+        if self.shared.read().executor().versions().failure().is_some() {
+            self.healing.blocked = Some(turn);
+            self.shared.pipeline().suspend(self.shared.id, turn, false);
+        }
+    }
+
+    fn is_unusable(&self) -> bool {
+        self.shared.read().on_disk().is_some_and(|state| state.is_unusable())
+    }
+
+    /// Evaluates and applies the record at `at` in a batch up to `upto`, unless it has to wait.
+    fn apply_next(&mut self, run: &mut BatchRun<'_>, (at, upto): (Timestamp, Hlc), credit: &mut Credit) -> bool {
+        let (shared, healing) = (&self.shared, &mut self.healing);
+        let next = match healing.unapplied.take() {
+            Some(computed) => {
+                shared.pipeline().return_to(shared.id, at);
+                run.pass();
+                Some(computed)
+            }
+            None => next_of(shared, run, upto, (&mut self.wait, &mut healing.blocked)),
+        };
+        if let Some(computed) = next {
+            let mut state = shared.write();
+            let can_apply = |state: &mut S| state.on_disk_mut().is_none_or(|state| state.can_apply(&computed));
+            let known = hurry::from_memory(|| can_apply(&mut state));
+            if known.is_none() {
+                // Readers go on while the worker waits for what it is about to change.
+                drop(state);
+                shared
+                    .read()
+                    .on_disk()
+                    .inspect(|state| state.executor().rehearse(&computed));
+                state = shared.write();
+            }
+            if known.unwrap_or_else(|| can_apply(&mut state)) {
+                credit.apply(&mut *state, run, computed);
+                return true;
+            }
+            run.step_back();
+            (healing.blocked, healing.unapplied) = (Some(at), Some(computed));
+        }
+        if healing.blocked.is_some() {
+            shared.pipeline().suspend(shared.id, at, healing.unapplied.is_some());
+        }
+        false
+    }
+
+    /// Voids a batch that was handed out before the engine knew that evaluation has stopped. One
+    /// that begins with the record where it stopped is a new attempt.
+    fn stand_still(&self, run: &mut BatchRun<'_>) {
+        if let Some((before, thunk)) = &self.stands_before
+            && run.upcoming().is_some_and(|first| first.hlc > *before)
+        {
+            run.block(Timestamp::last_at(*before), thunk.clone());
+        }
+    }
+
+    /// Raises the bound of the state to the end of a run.
+    fn finish(&mut self, batch: &Batch, mut run: BatchRun<'_>) -> Result<(), StoreError> {
+        let (group, pipeline) = (self.shared.id, self.shared.pipeline());
+        pipeline.settle(group, &mut run);
+        if self.noted.is_none() {
+            // Readers see the outcomes at once.
+            pipeline.notes().write_journal();
+            for (settlement, price) in run.settled() {
+                self.prices.note(self.node, (settlement.record, *price));
+            }
+        }
+        let evaluated = self.shared.write().finish(run)?;
+        let Evaluated { upto, blocked, .. } = &evaluated;
+        assert!(*upto <= batch.upto, "evaluated {upto} of a batch up to {}", batch.upto);
+        self.stands_before = blocked.clone().map(|thunk| (upto.next(), thunk));
+        if blocked.is_some() {
+            pipeline.stop(group);
+        }
+        pipeline.finish(group, *upto, evaluated.ends(batch.upto));
+        self.held.pass_below(Timestamp::last_at(*upto));
+        self.backlog.pop_front_if(|_| evaluated.ends(batch.upto));
+        self.recent.note(batch, *upto);
+        self.news.push(News::Node(Input::Evaluated(evaluated)));
+        Ok(())
+    }
+
+    /// Checks that the store has not failed for good.
+    fn check(&self) -> Result<(), StoreError> {
+        let failure = self.shared.read().executor().versions().failure();
+        self.shared
+            .pipeline()
+            .damage
+            .excuse(failure.map_or(Ok(()), Err))
+            .map(drop)
+    }
+
+    /// Ends a step: answers the reads that no record can change any more, and raises the bound to
+    /// just below the first record that is left, so that the state can be flushed.
+    pub(super) fn pause<C>(
+        &mut self,
+        root: &Shared<S>,
+        behind: &mut SyncMark,
+        done: &mut Vec<Done<C>>,
+    ) -> Result<(), StoreError> {
+        let (group, state) = (self.shared.id, self.shared.read());
+        let (applied, evaluated) = (state.executor().applied().hlc, state.evaluated());
+        drop(state);
+        let is_planted = root.layout().is_some_and(|all| all.is_planted(GroupBug::OwnBounds));
+        let is_settled = |id: &ReadId, (query, _): &mut _| root.pipeline().is_settled(group, query, id.at);
+        for (id, (query, live_at)) in self.reads.extract_if(.., is_settled) {
+            let at = if is_planted { id.at.max(evaluated) } else { id.at };
+            let read = || part_of(root, (group, at), &query, Pager::of_groups(&query, live_at));
+            // Results that are not applied may be gone by the time that another thread reads.
+            match root.pipeline().unless_cold(at <= evaluated, read) {
+                Some(part) => self.news.extend(part.map(|part| News::Found(id, part))),
+                None => done.push(Done::Cold(Question::Part {
+                    group,
+                    id,
+                    query,
+                    live_at,
+                })),
+            }
+        }
+        if let Some((batch, mark)) = self
+            .backlog
+            .front()
+            .filter(|_| (applied > evaluated || self.owes_snapshot()) && !self.is_unusable())
+            .cloned()
+        {
+            let mut run = self.shared.read().executor().begin(&batch);
+            if let Some(next) = run
+                .upcoming()
+                .filter(|next| next.hlc > applied && next.hlc.prev() > evaluated)
+            {
+                *behind = mark.max(*behind);
+                run.cut_before(next);
+                self.finish(&batch, run)?;
+            }
+        }
+        self.check()
+    }
+
+    /// Whether a peer may be waiting for a flush. Nodes pass a time without records without their
+    /// workers, so the peer can need a higher bound than the state has, while the record in turn
+    /// waits for that peer.
+    fn owes_snapshot(&self) -> bool {
+        let has_stopped = self.is_quarantined || self.stands_before.is_some() || self.healing.blocked.is_some();
+        self.healing.wants_flush && !has_stopped
+    }
+
+    /// Shows readers the bound. Returns the schedule, if it has changed since the last call.
+    pub(super) fn publish(&mut self) -> Option<Outlook> {
+        let state = self.shared.read();
+        self.noted.iter().for_each(|all| all.publish(Some(state.evaluated())));
+        let executor = state.executor();
+        let changes = Some(executor.schedule_changes());
+        if std::mem::replace(&mut self.schedule_seen, changes) == changes {
+            return None;
+        }
+        let view = executor.view(executor.applied());
+        let mut outlook = Outlook::of(&view);
+        let unfinished = match (Key::from(Restoring::UNFINISHED), self.shared.id) {
+            (key, GroupId::ROOT) => key,
+            (key, group) => copy_of(group, &key),
+        };
+        // A job must not run over half of a backup. The end of the restore is no change of the
+        // schedule, so the worker goes on looking.
+        if outlook.next.is_some() && view.get(&unfinished).is_some() {
+            (outlook.next, self.schedule_seen) = (None, None);
+        }
+        executor
+            .unless_failed(outlook)
+            .inspect_err(|_| self.schedule_seen = None)
+            .ok()
+    }
+
+    /// Whether the next batch would be begun at once.
+    pub(super) fn is_idle(&self) -> bool {
+        self.backlog.is_empty() && self.stands_before.is_none() && !self.is_quarantined && !self.is_unusable()
+    }
+}
+
+/// The result of the next record of a batch up to `upto`; `None` if the record waits, or if
+/// evaluation stops. While a helper evaluates the record, the worker does the work of a helper.
+fn next_of<S: ReplicaState>(
+    shared: &Shared<S>,
+    run: &mut BatchRun<'_>,
+    upto: Hlc,
+    (wait, blocked): (&mut Option<(Timestamp, Wait)>, &mut Option<Timestamp>),
+) -> Option<Computed> {
+    *wait = None;
+    let (group, pipeline, at) = (shared.id, shared.pipeline(), run.upcoming()?);
+    // The node of any other group does not hand out a poison transaction (I-31).
+    if group == GroupId::ROOT {
+        let (state, transaction) = (shared.read(), &run.upcoming_record()?.transaction);
+        if let Some(build) = state.executor().awaited((at, transaction), pipeline.journal())
+            && state.executor().compute_unevaluated(at, transaction).is_none()
+            && state.executor().versions().failure().is_none()
+        {
+            *wait = Some((at, Wait::Result(build)));
+            return None;
+        }
+        let is_held = pipeline.holds_back((group, at), transaction)
+            && state
+                .executor()
+                .needs_build((at, &Header::of(transaction)), pipeline.journal())
+            && state.executor().compute_unevaluated(at, transaction).is_none();
+        let lacks = || lacking(state.executor().registry(), transaction).filter(|_| !pipeline.journal().has(at));
+        if let Some(thunk) = is_held.then(lacks).flatten() {
+            run.block(at, thunk);
+            return None;
+        }
+        let mut notes = pipeline.notes();
+        // What has crashed another build does not run here.
+        let is_own = |deadly: &Timestamp| {
+            run.transaction_at(*deadly)
+                .is_some_and(|one| state.executor().registry().foreign(one).is_none())
+        };
+        let deadly = notes.deadly().find(is_own);
+        if deadly.is_some_and(|deadly| run.stop_before(deadly)) {
+            return None;
+        }
+        if is_held {
+            *wait = Some((at, Wait::Majority));
+            return None;
+        }
+        notes.spare_if(at, || {
+            let transaction = run.transaction_at(at).expect("it is the next record");
+            let (executor, header) = (state.executor(), &Header::of(transaction));
+            header.build().is_some()
+                && (executor.recall((at, header), pipeline.journal()).is_some()
+                    || executor.compute_without_thunk(at, header).is_some())
+        });
+        notes.begin_record((at, group), upto);
+    }
+    let (speculation, case) = loop {
+        match pipeline.come_to(group, at, run) {
+            (Turn::Open, speculation, case) => break (speculation, case),
+            (Turn::Evaluated(computed), ..) => {
+                run.pass();
+                return Some(*computed);
+            }
+            (Turn::Running, ..) => {
+                while let Some(task) = pipeline.await_turn(group, at) {
+                    pipeline.notes().begin_ahead(task.upto);
+                    helper::evaluate(shared, task, || {});
+                }
+            }
+        }
+    };
+    let state = shared.read();
+    let executor = state.executor();
+    let adopt = |view: &dyn View| {
+        let adopted = speculation.as_ref()?.adopt(at, view);
+        pipeline.judge(group, adopted.is_some());
+        adopted
+    };
+    let computed = match case {
+        None => {
+            let computed = executor.compute_unless(run, adopt);
+            *blocked = run.upcoming().filter(|_| computed.is_none());
+            computed
+        }
+        Some(mut case) => {
+            executor.fetch_ahead(run);
+            let (transaction, own) = (&run.upcoming_record()?.transaction, executor.view(case.reads_at()));
+            let may_adopt = speculation.is_some() && case.is_local();
+            case.look_up(transaction, executor);
+            let result = case.attempt(transaction, &own, |view| {
+                if let Some(build) = executor.awaited((at, transaction), pipeline.journal()) {
+                    *wait = Some((at, Wait::Result(build)));
+                    return None;
+                }
+                let (header, journal) = (&Header::of(transaction), pipeline.journal());
+                if pipeline.holds_back((group, at), transaction) && executor.needs_build((at, header), journal) {
+                    // Only this attempt can ask other groups for the rows that the thunk fetches.
+                    if journal.recall(at, transaction).is_none() {
+                        let effects = held::run(shared, executor, (at, header), upto, view)?;
+                        journal.adopt([(at, Journal::result_of(&effects))]);
+                    }
+                    *wait = Some((at, Wait::Majority));
+                    return None;
+                }
+                pipeline
+                    .notes()
+                    .spare_if(at, || executor.recall((at, header), journal).is_some());
+                pipeline.notes().begin_record((at, group), upto);
+                let known = || may_adopt.then(|| adopt(&own))?;
+                let effects = executor.effects((at, header), journal, view, known);
+                Some(effects.expect("a group stops before a record whose code is not declared"))
+            });
+            let result = executor
+                .unless_failed(result)
+                .inspect_err(|_| *blocked = Some(at))
+                .ok()?;
+            pipeline.conclude((group, at), *case, result.as_ref().ok_or_else(|| speculation.clone()));
+            Some(result?).inspect(|_| run.pass())
+        }
+    };
+    // The id alone may have decided the outcome.
+    speculation.iter().for_each(|unused| unused.abandon());
+    computed
+}

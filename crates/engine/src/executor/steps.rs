@@ -1,0 +1,632 @@
+//! The evaluation of a batch in steps. The first step computes the result of a record, and the
+//! second one applies it.
+//!
+//! The first step only reads, however long its thunk takes, so other threads may read the same
+//! versions in the meantime. The second step changes the versions, and is short.
+//! [`SerialExecutor::evaluate`] takes all steps of a batch. A reader between two steps sees records
+//! above the evaluated bound, and the code that answers it ignores them. Tests:
+//! `tests/executor.rs`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::feeds::Written;
+use super::journal::Journal;
+use super::outcomes::Outcomes;
+use super::serial::SerialExecutor;
+use plimsoll_core::codec::encoded_len;
+use plimsoll_core::handoff::{Batch, Evaluated};
+use plimsoll_core::id::TransactionId;
+use plimsoll_core::key::{Direction, Key, KeyRange, Value};
+use plimsoll_core::limits::VERSION_RETENTION;
+use plimsoll_core::record::{Header, content_of};
+use plimsoll_core::thunk::build::{Active, Build};
+use plimsoll_core::thunk::job::OWN_PREFIX;
+use plimsoll_core::thunk::{
+    Effects, Guarded, Order, Registry, Resolve, Skipped, UnknownThunk, View, expiry, required, restore,
+};
+use plimsoll_core::time::{Hlc, Timestamp};
+use plimsoll_core::transaction::{Abort, Content, Ended, Outcome, Record, Settlement, ThunkId, Transaction};
+use plimsoll_store::Versions;
+
+/// How often versions that are no longer needed are collected, in timestamp time.
+const COLLECT_EVERY: Duration = Duration::from_secs(4);
+
+/// How many records are announced to the versions before they are evaluated.
+const EXPECTED: usize = 32;
+
+/// How far the evaluation of a batch has come.
+#[derive(Debug)]
+pub struct BatchRun<'a> {
+    batch: &'a Batch,
+    /// The place of the next record.
+    next: usize,
+    /// How the records before it ended, each with the bytes that its evaluation has touched.
+    settled: Vec<(Settlement, u64)>,
+    /// The bound at which the run ends: that of the batch, unless it was cut.
+    upto: Hlc,
+    /// The thunk that is not registered here, and that the record behind that bound needs.
+    blocked: Option<ThunkId>,
+    journal: Journal,
+}
+
+impl BatchRun<'_> {
+    /// Takes the results of records from this journal where it has them, and notes all others
+    /// there.
+    #[must_use]
+    pub fn journalled(self, journal: Journal) -> Self {
+        Self { journal, ..self }
+    }
+
+    /// The next record.
+    pub fn upcoming(&self) -> Option<Timestamp> {
+        self.batch.records.get(self.next).map(|(timestamp, _)| *timestamp)
+    }
+
+    /// The transaction of a record that is still to come.
+    pub(crate) fn transaction_at(&self, at: Timestamp) -> Option<&Transaction> {
+        let rest = &self.batch.records[self.next..];
+        Some(&rest[rest.binary_search_by_key(&at, |(at, _)| *at).ok()?].1.transaction)
+    }
+
+    /// What the next record holds.
+    pub(crate) fn upcoming_record(&self) -> Option<&Record> {
+        self.batch.records.get(self.next).map(|(_, record)| &**record)
+    }
+
+    /// Skips the next record in this run. It was evaluated before its turn, and the caller
+    /// [applies](SerialExecutor::apply) it now.
+    pub fn pass(&mut self) {
+        self.next += 1;
+    }
+
+    /// Makes the last record the next one again, because it could not be applied.
+    pub(crate) fn step_back(&mut self) {
+        self.next -= 1;
+    }
+
+    /// How the records so far ended, in order, each with its [price](Computed::price). A caller
+    /// that takes them must put them back before it [finishes](SerialExecutor::finish) the batch.
+    pub fn settled(&mut self) -> &mut Vec<(Settlement, u64)> {
+        &mut self.settled
+    }
+
+    /// Ends the batch before `record`, and before all other records of its time, if these come next
+    /// and no decree skips the record. Returns whether it did.
+    pub fn stop_before(&mut self, record: Timestamp) -> bool {
+        let rest = &self.batch.records[self.next..];
+        let mut of_time = rest.iter().take_while(|(timestamp, _)| timestamp.hlc == record.hlc);
+        let found = of_time.find(|(timestamp, _)| *timestamp == record);
+        let thunk = found.map(|(_, record)| record.transaction.submitted_thunk());
+        let Some(thunk) = thunk.filter(|thunk| !Skipped::is(thunk)) else {
+            return false;
+        };
+        self.block(record, thunk);
+        true
+    }
+
+    /// Stops evaluation before every record of this time.
+    pub(crate) fn block(&mut self, at: Timestamp, thunk: ThunkId) {
+        self.blocked = Some(thunk);
+        self.cut_before(at);
+    }
+
+    /// Ends the run before the records of this time, none of which may be applied yet.
+    pub(crate) fn cut_before(&mut self, at: Timestamp) {
+        self.upto = at.hlc.prev();
+        self.next = self.batch.records.len();
+    }
+}
+
+/// The result of one record. Nothing has changed yet.
+#[derive(Clone, Debug)]
+pub struct Computed {
+    settlement: Settlement,
+    writes: BTreeMap<Key, Option<Value>>,
+    /// The content that is kept with the outcome, if this is the first outcome of its id.
+    first_of: Option<Content>,
+    /// The id that must not take effect any more.
+    cancels: Option<TransactionId>,
+    /// The bytes that were touched.
+    cost: u64,
+    /// Whether the record maintains tables.
+    is_maintenance: bool,
+}
+
+impl Computed {
+    /// The bytes that its evaluation has touched, as
+    /// [`EVALUATION_COST_MAX`](plimsoll_core::limits::EVALUATION_COST_MAX) counts them.
+    pub fn price(&self) -> u64 {
+        self.cost
+    }
+
+    /// How the record ended.
+    pub fn settlement(&self) -> &Settlement {
+        &self.settlement
+    }
+
+    /// The writes of the record.
+    pub(super) fn writes(&self) -> &BTreeMap<Key, Option<Value>> {
+        &self.writes
+    }
+
+    pub(super) fn written(&self) -> Written<'_> {
+        Written {
+            at: self.settlement.record,
+            writes: &self.writes,
+            is_maintenance: self.is_maintenance,
+        }
+    }
+
+    /// The number of bytes in the writes and the outcome.
+    pub(crate) fn bytes(&self) -> usize {
+        let bytes = |(key, value): (&Key, &Option<Value>)| {
+            key.as_bytes().len() + value.as_ref().map_or(0, |value| value.as_bytes().len())
+        };
+        let outcome = match &self.settlement.outcome {
+            Outcome::Committed(output) => output.as_bytes().len(),
+            Outcome::Aborted(abort) => encoded_len(abort),
+        };
+        outcome + self.writes.iter().map(bytes).sum::<usize>()
+    }
+
+    /// The result of a record that has this end and changes nothing.
+    fn settled(at: Timestamp, id: TransactionId, (effective, outcome): (Timestamp, Outcome)) -> Self {
+        Self {
+            settlement: Settlement {
+                record: at,
+                id,
+                effective,
+                outcome,
+            },
+            writes: BTreeMap::new(),
+            first_of: None,
+            cancels: None,
+            cost: 0,
+            is_maintenance: false,
+        }
+    }
+
+    /// The result of a record that changes nothing in this group, and leaves no outcome.
+    pub(super) fn passed(at: Timestamp, id: TransactionId) -> Self {
+        Self::settled(at, id, (at, Outcome::Aborted(Abort::Skipped)))
+    }
+
+    /// The same result with further writes.
+    pub(super) fn writing(mut self, writes: impl IntoIterator<Item = (Key, Option<Value>)>) -> Self {
+        match self.writes.is_empty() {
+            // A tree is built much faster from all its entries than from one after the other.
+            true => self.writes = writes.into_iter().collect(),
+            false => self.writes.extend(writes),
+        }
+        self
+    }
+
+    /// The same result in a group that does not keep the outcome of the id.
+    pub(super) fn without_outcome(self) -> Self {
+        Self { first_of: None, ..self }
+    }
+
+    /// Drops the writes of keys that belong to other groups.
+    pub(super) fn retain_writes(&mut self, is_owned: impl Fn(&Key) -> bool) {
+        self.writes.retain(|key, _| is_owned(key));
+    }
+
+    /// The result of a [`Resolve`] with this outcome, which may cancel an id.
+    pub(super) fn resolved(
+        at: Timestamp,
+        transaction: &Transaction,
+        (outcome, cancels): (Outcome, Option<TransactionId>),
+    ) -> Self {
+        Self {
+            first_of: Some(content_of(&transaction.thunk, &transaction.arguments)),
+            cancels,
+            ..Self::settled(at, transaction.id, (at, outcome))
+        }
+    }
+
+    /// The result of a record that was evaluated, as the first one of its id.
+    pub fn evaluated(at: Timestamp, transaction: &Transaction, effects: Effects) -> Self {
+        Self::of_effects(at, &Header::of(transaction), effects)
+    }
+
+    pub(crate) fn of_effects(at: Timestamp, header: &Header<'_>, effects: Effects) -> Self {
+        let takes_id = !matches!(effects.outcome, Outcome::Aborted(Abort::Void { .. }));
+        Self {
+            writes: effects.writes,
+            first_of: takes_id.then(|| header.content()),
+            cost: effects.cost,
+            is_maintenance: header.is_maintenance(),
+            ..Self::settled(at, header.transaction.id, (at, effects.outcome))
+        }
+    }
+}
+
+impl<V: Versions> SerialExecutor<V> {
+    /// Evaluates a batch. It stops before the first record whose thunk is not registered here, and
+    /// before all others of its time. The result then names the thunk.
+    ///
+    /// # Errors
+    ///
+    /// The versions have failed. Nothing was evaluated, and nothing ever will be: stop the node.
+    pub fn evaluate(&mut self, batch: &Batch) -> V::Checked<Evaluated> {
+        let mut run = self.begin(batch);
+        while let Some(computed) = self.compute(&mut run) {
+            self.apply(&mut run, computed);
+        }
+        self.finish(run)
+    }
+
+    /// Begins a batch. A batch that is handed out again after a stop continues behind the evaluated
+    /// records.
+    pub fn begin<'a>(&self, batch: &'a Batch) -> BatchRun<'a> {
+        BatchRun {
+            batch,
+            next: batch.records.partition_point(|(timestamp, _)| *timestamp <= self.last),
+            settled: Vec::new(),
+            upto: batch.upto,
+            blocked: None,
+            journal: Journal::default(),
+        }
+    }
+
+    /// Computes the result of the next record of a batch. The caller
+    /// [applies](SerialExecutor::apply) it before it computes the next one. Returns `None` at the
+    /// end of the batch, or where evaluation stops. The caller then
+    /// [finishes](SerialExecutor::finish) the batch.
+    ///
+    /// *Cost*: that of the record's thunk.
+    pub fn compute(&self, run: &mut BatchRun<'_>) -> Option<Computed> {
+        self.compute_unless(run, |_| None)
+    }
+
+    /// The same, but the thunk runs only if `known` does not know its effects. `known` gets what
+    /// the thunk would see.
+    pub(crate) fn compute_unless(
+        &self,
+        run: &mut BatchRun<'_>,
+        known: impl FnOnce(&dyn View) -> Option<Effects>,
+    ) -> Option<Computed> {
+        let rest = &run.batch.records[run.next..];
+        let (timestamp, record) = rest.first()?;
+        self.fetch_ahead(run);
+        run.next += 1;
+        // A bound covers every record of its time, so evaluation stops before all of them or none.
+        if let Some(thunk) = self.lacking_at(rest, &run.journal) {
+            run.block(*timestamp, thunk);
+            return None;
+        }
+        match self.compute_record((*timestamp, &Header::of(&record.transaction)), &run.journal, known) {
+            // A result that depends on a failed read is worth nothing.
+            _ if self.versions.failure().is_some() => {
+                run.step_back();
+                None
+            }
+            Ok(computed) => Some(computed),
+            Err(unknown) => {
+                run.block(*timestamp, unknown.thunk);
+                None
+            }
+        }
+    }
+
+    /// Announces the keys of the next records of a run, now and then.
+    pub(crate) fn fetch_ahead(&self, run: &BatchRun<'_>) {
+        let rest = &run.batch.records[run.next..];
+        // The keys of a single record gain little from being fetched side by side.
+        if run.next.is_multiple_of(EXPECTED) && rest.len() > 1 {
+            self.fetch(rest.iter().take(EXPECTED).map(|(_, record)| record));
+        }
+    }
+
+    /// Announces the keys of records that are about to be evaluated, see [`Versions::expect`].
+    pub fn fetch<'a>(&self, records: impl Iterator<Item = &'a Arc<Record>>) {
+        let footprints = records.map(|record| &record.transaction.footprint);
+        let keys = footprints
+            .flat_map(|footprint| [&footprint.writes, footprint.unmarked_reads()])
+            .flatten();
+        self.versions.expect(keys);
+    }
+
+    /// Applies the result of a record.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the record is not above the one that was applied last.
+    pub fn apply(&mut self, run: &mut BatchRun<'_>, computed: Computed) {
+        let Computed {
+            settlement,
+            writes,
+            first_of,
+            cancels,
+            cost,
+            is_maintenance,
+        } = computed;
+        let at = settlement.record;
+        assert!(self.last < at, "{at} is applied after {}", self.last);
+        if let Some(content) = first_of {
+            let ended = Ended {
+                effective: at,
+                content,
+                outcome: settlement.outcome.clone(),
+            };
+            self.outcomes.insert(settlement.id, ended);
+        }
+        if let Some(target) = cancels {
+            self.cancel(target, at, settlement.id);
+        }
+        self.digest.fold(&settlement, &writes);
+        let has_orders = writes.last_key_value().is_some_and(|(last, _)| last.is_system());
+        if has_orders || !self.feeds.is_empty() {
+            let writes = &writes;
+            self.feeds.apply(
+                &mut self.versions,
+                Written {
+                    at,
+                    writes,
+                    is_maintenance,
+                },
+            );
+        }
+        if has_orders {
+            for (key, value) in writes.iter().rev().take_while(|(key, _)| key.is_system()) {
+                value.iter().for_each(|value| self.obey(at, key, value));
+            }
+        }
+        let (mut changes_schedule, mut may_move_fence) = (false, false);
+        for (key, value) in writes {
+            changes_schedule |= key.as_bytes().starts_with(OWN_PREFIX.as_bytes());
+            may_move_fence |= restore::may_move_fence(&key);
+            self.recent_mut().note(at, &key, value.as_ref());
+            if let Some(place) = value.as_ref().and_then(|value| expiry::place_of(&key, value, at.hlc)) {
+                self.enqueue(&key, place, at);
+            }
+            self.versions.put(key, at, value);
+        }
+        self.last = at;
+        self.schedule_changes += u64::from(changes_schedule);
+        if may_move_fence {
+            self.look_for_fence();
+        }
+        run.settled.push((settlement, cost));
+    }
+
+    pub(super) fn look_for_fence(&mut self) {
+        let is_fenced = restore::is_fenced(|key| Some(self.versions.get(key, self.applied())?.value));
+        if std::mem::replace(&mut self.is_fenced, is_fenced) && !is_fenced {
+            self.restored_at = Some(self.last.hlc);
+        }
+    }
+
+    /// Gives a key that is about to be written its place in the queue of expiries, instead of the
+    /// one that it has.
+    fn enqueue(&mut self, key: &Key, place: Key, at: Timestamp) {
+        let before = self.versions.get(key, at);
+        let before = before.and_then(|before| expiry::place_of(key, &before.value, before.timestamp.hlc));
+        if let Some(before) = before.filter(|before| *before != place) {
+            self.versions.put(before, at, None);
+        }
+        self.versions.put(place, at, Some(Value::new(key.as_bytes())));
+        self.schedule_changes += 1;
+    }
+
+    /// Carries out the order in a write, if it is one.
+    pub(super) fn obey(&mut self, at: Timestamp, key: &Key, value: &Value) {
+        match Order::of(key, value) {
+            Some(Order::Dequeue(last)) => {
+                let head = KeyRange::new(expiry::queue().start().clone(), last.next());
+                for (place, _) in self.versions.scan(&head, at, usize::MAX, Direction::Forward) {
+                    self.versions.put(place, at, None);
+                }
+                self.schedule_changes += 1;
+            }
+            Some(Order::Delete(ranges)) => {
+                ranges.iter().for_each(|range| self.versions.delete_range(range, at));
+                self.schedule_changes += 1;
+                // Watches find the deleted keys in the versions.
+                self.recent_mut().clear();
+            }
+            Some(Order::RefuseIdsBefore { unix_millis }) => {
+                self.outcomes.on_restored(at.hlc, unix_millis);
+                self.restored_at = self.restored_at.max(Some(at.hlc));
+            }
+            None if Active::is_under(key) => {
+                self.active = Active::of(value).map(Arc::new);
+                self.switched_at = at.hlc;
+            }
+            None => {}
+        }
+    }
+
+    /// Ends the evaluation of a batch, and raises the evaluated bound. All records of the batch
+    /// were applied, or lie above the place at which it stops.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`evaluate`](SerialExecutor::evaluate).
+    pub fn finish(&mut self, run: BatchRun<'_>) -> V::Checked<Evaluated> {
+        // An executor that is stopped again before the same record has not come further.
+        let upto = run.upto.max(self.versions.evaluated());
+        self.versions.set_evaluated(upto);
+        self.digest.pass(upto);
+        self.outcomes.expire(upto);
+        if upto.minus(VERSION_RETENTION + COLLECT_EVERY) >= self.versions.oldest() {
+            self.versions.collect(self.leases.oldest(upto.minus(VERSION_RETENTION)));
+        }
+        let evaluated = Evaluated {
+            upto,
+            settlements: run.settled.into_iter().map(|(settlement, _)| settlement).collect(),
+            digests: self.digest.take_passed(),
+            flushed: self.versions.flushed(),
+            blocked: run.blocked,
+        };
+        self.versions.checked(evaluated)
+    }
+
+    /// A timestamp that covers all applied records and no other.
+    pub(crate) fn applied(&self) -> Timestamp {
+        self.last.max(Timestamp::last_at(self.versions.evaluated()))
+    }
+
+    fn compute_record(
+        &self,
+        (at, header): (Timestamp, &Header<'_>),
+        journal: &Journal,
+        known: impl FnOnce(&dyn View) -> Option<Effects>,
+    ) -> Result<Computed, UnknownThunk> {
+        if let Some(computed) = self.compute_without_thunk(at, header) {
+            return Ok(computed);
+        }
+        let view = self.view(at);
+        let effects = self.effects((at, header), journal, &view, || known(&view))?;
+        Ok(Computed::of_effects(at, header, effects))
+    }
+
+    /// What a thunk does over `view`. It runs only if neither the journal nor `known` has the
+    /// effects.
+    pub(crate) fn effects(
+        &self,
+        (at, header): (Timestamp, &Header<'_>),
+        journal: &Journal,
+        view: &dyn View,
+        known: impl FnOnce() -> Option<Effects>,
+    ) -> Result<Effects, UnknownThunk> {
+        if (!journal.is_new(at) || self.is_void(header))
+            && let Some(effects) = self.recall((at, header), journal)
+        {
+            return Ok(effects);
+        }
+        let run = || self.registry().evaluate_parsed(header, at, view);
+        let count = |adopted: &Effects| {
+            if !view.is_abandoned() {
+                self.registry().count_adopted(&header.call.thunk, adopted);
+            }
+        };
+        let effects = match self.registry().unless_own(header.build()) {
+            None => known().inspect(count).map_or_else(run, Ok)?,
+            Some(build) if journal.stands_in(at, build) => run().unwrap_or_else(|_| Effects::void()),
+            Some(build) => {
+                return Err(UnknownThunk {
+                    thunk: build.declared(0),
+                    versions: Vec::new(),
+                });
+            }
+        };
+        if self.versions.failure().is_none() && !view.is_abandoned() {
+            journal.note(at, header.transaction, &effects);
+        }
+        Ok(effects)
+    }
+
+    /// Whether a record names a build, and is neither void nor skipped.
+    pub(crate) fn needs_build(&self, (at, header): (Timestamp, &Header<'_>), journal: &Journal) -> bool {
+        header.build().is_some() && !self.is_void(header) && journal.decreed(at, header.transaction).is_none()
+    }
+
+    /// The other build for whose result a record has to wait, if its thunk is to run.
+    #[inline]
+    pub(crate) fn awaited(&self, (at, transaction): (Timestamp, &Transaction), journal: &Journal) -> Option<Build> {
+        let build = self.registry().foreign(transaction)?;
+        (self.recall((at, &Header::of(transaction)), journal).is_none() && !journal.stands_in(at, build))
+            .then_some(build)
+    }
+
+    /// Returns the result of a record whose thunk need not run. An id that is too old is refused,
+    /// and so is the id of another transaction. An id with an outcome keeps it. A question about
+    /// another id can be answered here. Returns `None` for all other records: they must be
+    /// evaluated.
+    pub fn compute_unevaluated(&self, at: Timestamp, transaction: &Transaction) -> Option<Computed> {
+        self.compute_without_thunk(at, &Header::of(transaction))
+    }
+
+    pub(crate) fn compute_without_thunk(&self, at: Timestamp, header: &Header<'_>) -> Option<Computed> {
+        let transaction = header.transaction;
+        let resolved = || Computed::resolved(at, transaction, self.ledger().resolve(transaction, at));
+        self.compute_repeated(at, header)
+            .or_else(|| Resolve::is(&transaction.thunk).then(resolved))
+            .or_else(|| self.compute_false_retry(at, header))
+    }
+
+    /// Refuses a record that claims to be a later attempt at another id and is none. Its thunk
+    /// would see that id, and could take effect under it a second time.
+    fn compute_false_retry(&self, at: Timestamp, header: &Header<'_>) -> Option<Computed> {
+        let (transaction, wrapped) = (header.transaction, header.call.long()?);
+        let previous = self.ledger().first(wrapped.previous_id()?).map(|ended| ended.outcome);
+        let follows = matches!(previous, Some(Outcome::Aborted(abort)) if abort.ends_attempt());
+        (!follows || wrapped.attempt_id() != Some(transaction.id)).then(|| {
+            let abort = Abort::Malformed("the transaction claims to retry an attempt that did not fail".to_owned());
+            Computed::settled(at, transaction.id, (at, Outcome::Aborted(abort)))
+        })
+    }
+
+    /// Returns the result of a record if its id alone decides it.
+    pub(super) fn compute_repeated(&self, at: Timestamp, header: &Header<'_>) -> Option<Computed> {
+        let id = header.transaction.id;
+        let settled = |effective, outcome| Some(Computed::settled(at, id, (effective, outcome)));
+        if let Err(abort) = Outcomes::check_age(id, at.hlc) {
+            // The age comes first. When an expired outcome is forgotten depends on where batches
+            // end. That differs among replicas, so no result may depend on it.
+            return settled(at, Outcome::Aborted(abort));
+        }
+        let Some(ended) = self.ledger().first(id) else {
+            return settled(at, Outcome::Aborted(self.outcomes.before_restore(id, at.hlc)?));
+        };
+        match is_repetition(header, ended.content) {
+            true => settled(ended.effective, ended.outcome),
+            false if self.is_void(header) => settled(at, Effects::void().outcome),
+            false => settled(at, Outcome::Aborted(Abort::IdTaken { first: ended.effective })),
+        }
+    }
+
+    /// Returns the thunk that is not registered here, if one of several records of the first one's
+    /// time needs it. A single record is stopped when it is evaluated.
+    fn lacking_at(&self, records: &[(Timestamp, Arc<Record>)], journal: &Journal) -> Option<ThunkId> {
+        let [(first, _), (second, _), ..] = records else {
+            return None;
+        };
+        // The first record of a time has looked for all of them.
+        if first.hlc != second.hlc || first.hlc == self.last.hlc {
+            return None;
+        }
+        let of_time = records.iter().take_while(|(timestamp, _)| timestamp.hlc == first.hlc);
+        let mut transactions = of_time.map(|(timestamp, record)| (timestamp, &record.transaction));
+        transactions.find_map(|(timestamp, transaction)| {
+            let thunk = lacking(self.registry(), transaction).filter(|_| !journal.has(*timestamp))?;
+            let is_due = Outcomes::check_age(transaction.id, timestamp.hlc).is_ok();
+            (is_due && self.ledger().first(transaction.id).is_none()).then_some(thunk)
+        })
+    }
+
+    /// Records for `target`, which has no outcome, that it was cancelled.
+    fn cancel(&mut self, target: TransactionId, at: Timestamp, by: TransactionId) {
+        let cancelled = Settlement {
+            record: at,
+            id: target,
+            effective: at,
+            outcome: Outcome::Aborted(Abort::Cancelled { by }),
+        };
+        self.digest.fold(&cancelled, &BTreeMap::new());
+        let ended = Ended {
+            effective: at,
+            content: Content::UNKNOWN,
+            outcome: cancelled.outcome,
+        };
+        self.outcomes.insert(target, ended);
+    }
+}
+
+/// Whether a record is the same transaction as the first one of its id, which had this content.
+pub(crate) fn is_repetition(header: &Header<'_>, first: Content) -> bool {
+    // A guarded record does not say what it holds, so it may be this transaction without the
+    // wrapper.
+    let was_guarded = || first == content_of(&ThunkId::of::<Guarded>(), &Value::default()) && header.call.yields();
+    // The first record of the id may have come before the first switch.
+    first.may_be(header.call.content()) || first == header.content() || was_guarded()
+}
+
+/// The thunk that a transaction needs and that is not registered.
+pub fn lacking(registry: &Registry, transaction: &Transaction) -> Option<ThunkId> {
+    let lacking = required(transaction).find(|thunk| !Resolve::is(thunk) && !registry.contains(thunk));
+    lacking.filter(|_| registry.foreign(transaction).is_none())
+}

@@ -1,0 +1,168 @@
+//! What Plimsoll's other crates need of the core, and programs must not use.
+//!
+//! `plimsoll` re-exports every other module, so whatever is `pub` there is promised for good. This
+//! one may change in any release, which is why those crates depend on the core's exact version.
+
+use crate::replica::Identity;
+use plimsoll_core::id::GroupId;
+use plimsoll_core::key::{Key, Value};
+use plimsoll_core::table::Definition;
+use plimsoll_core::table::catalog::TableState;
+use plimsoll_core::table::declaration::Declare;
+use plimsoll_core::thunk::{Level, Registry, Thunk};
+use plimsoll_core::transaction::ThunkId;
+use plimsoll_protocol::Refusal;
+use plimsoll_store::StoreError;
+use plimsoll_store::disk::Disk;
+
+pub mod actions;
+pub mod builds;
+pub mod client;
+pub mod cold;
+pub mod engine;
+pub mod feeds;
+pub mod fields;
+pub mod figures;
+pub mod groups;
+pub mod handle;
+pub mod healing;
+pub mod pool;
+pub mod reads;
+pub mod rebuild;
+pub mod restores;
+pub mod schema;
+
+pub use crate::replica::inspection::{Depth, Inspection, missing, open_verified};
+pub use crate::replica::repair::{OTHER_CODE, lost, repair_versions};
+pub use crate::replica::salvage::{LogDamage, salvage};
+pub use feeds::feeds;
+pub use plimsoll_core::codec::value::annex::{annex_at, is_expired_row, plain_at};
+pub use plimsoll_core::record::stamp;
+pub use plimsoll_core::table::deletion::DeleteLater;
+pub use plimsoll_core::thunk::administer::Administer;
+pub use plimsoll_core::thunk::draws::are_draws_unchanged;
+pub use plimsoll_core::thunk::job::MAINTENANCE_PREFIX;
+pub use plimsoll_core::thunk::protected::is_protected;
+pub use plimsoll_core::thunk::restore::{Erase, FENCED};
+pub use plimsoll_store::disk::stray::{is_empty_directory, is_stray_file};
+
+/// Makes this thread encode rows and keep indexes by the general code alone, until the result is
+/// dropped. No result may depend on that.
+#[must_use]
+pub fn without_shortcuts() -> impl Sized {
+    plimsoll_core::codec::without_shortcuts()
+}
+
+/// The level with this number.
+pub const fn level(number: u32) -> Level {
+    Level::new(number)
+}
+
+/// Marks a data directory as one that releases below `level` must not open.
+///
+/// # Errors
+///
+/// This release does not support the level, or the identity file cannot be rewritten.
+pub fn raise_level(disk: &dyn Disk, level: Level) -> Result<(), StoreError> {
+    Identity::raise_level(disk, level)
+}
+
+/// The table that maintains an index which was registered like a table.
+pub fn index_owner(registry: &Registry, index: &str) -> Option<&'static str> {
+    registry.index_owner(index)
+}
+
+/// Makes a registry stand for the release of `level`, in tests of upgrades.
+pub fn registry_at(registry: Registry, level: Level) -> Registry {
+    match level < Level::WRAPPER {
+        true => registry.without_wrapper(),
+        false => registry.without_levels_above(level),
+    }
+}
+
+/// [`Worker::hold`](crate::driver::Worker::hold) in any group.
+pub fn hold<S: crate::replica::ReplicaState>(
+    worker: &crate::engine::Worker<S>,
+    group: GroupId,
+    batch: &plimsoll_core::handoff::Batch,
+) -> bool {
+    worker.hold_in(group, batch)
+}
+
+/// Whether a refusal says that the cluster is below level 4, or that the node runs an earlier
+/// release.
+pub fn lacks_administer(refusal: &Refusal) -> bool {
+    matches!(refusal, Refusal::Lacking { .. } | Refusal::NotAdmitted { .. })
+        && refusal.to_string().contains(Administer::NAME)
+}
+
+/// A table as one build of a program has it.
+#[derive(Clone, Copy, Debug)]
+pub struct OwnTable<'a> {
+    /// The table.
+    pub table: &'a Definition,
+    /// Tells builds of the program apart.
+    pub build: u64,
+}
+
+impl OwnTable<'_> {
+    /// The call that enters the table into the catalog, and the one for a cluster that lacks its
+    /// thunk. If this build has `checked` all rows itself, that says whether they are to be
+    /// rewritten.
+    pub fn declarations(self, checked: Option<bool>) -> [(ThunkId, Value); 2] {
+        let build = self.table.build_of(self.build);
+        let arguments = plimsoll_core::codec::encode_value(&Declare { build, checked }).unwrap_or_default();
+        [
+            (self.table.thunk(), arguments),
+            (self.table.former_thunk(), Value::default()),
+        ]
+    }
+
+    /// Whether the rows cannot be read by the earlier type once this one has been declared.
+    pub fn is_one_way(self, state: &TableState) -> bool {
+        self.table.is_one_way(state)
+    }
+
+    /// Whether the first of those calls has taken effect.
+    pub fn is_adopted_in(self, state: &TableState) -> bool {
+        self.table.is_adopted_in(state)
+    }
+
+    /// Whether the second one may change anything. The first after a start repeats a failed build.
+    pub fn needs_former(self, state: &TableState, is_first: bool) -> bool {
+        self.table.needs_former(state, is_first)
+    }
+
+    /// Whether this build may have changed the type of the rows in a way that the catalog cannot
+    /// see.
+    pub fn needs_check(self, state: &TableState) -> bool {
+        self.table.needs_check(state, self.build)
+    }
+
+    /// Whether the catalog has this definition, with the same earlier types.
+    pub fn is_unchanged_in(self, state: &TableState) -> bool {
+        self.table.is_unchanged_in(state)
+    }
+
+    /// The check of a stored row that a build under this `state` makes. It returns whether the row
+    /// needs an alias or a conversion, or how the type would misread it.
+    pub fn row_check(self, state: &TableState) -> impl Fn(&Key, &Value) -> Result<bool, String> {
+        let evidence = Definition::evidence(state);
+        move |key, value| self.table.check_row((key, value), evidence, 1)
+    }
+
+    /// The keys that a stored row claims in unique indexes.
+    pub fn unique_keys(self, key: &Key, value: &Value) -> Vec<Key> {
+        self.table.unique_keys((key, value))
+    }
+
+    /// The type of the keys of an index, if the table has it.
+    pub fn index_key_type(&self, index: &str) -> Option<plimsoll_core::table::KeyType<'_>> {
+        self.table.index_key_type(index)
+    }
+}
+
+/// Whether the last build of a table has ended with problems.
+pub fn has_failed(state: &TableState) -> bool {
+    state.building.is_none() && !state.problems.is_empty()
+}

@@ -1,0 +1,62 @@
+//! What the shells need to keep the marks of a restore from those who may not restore.
+
+use super::{Administer, Erase};
+use crate::engine::Intent;
+use plimsoll_core::codec::decode_value;
+use plimsoll_core::key::{Key, KeyRange, Value};
+use plimsoll_core::query::{Query, Scan};
+use plimsoll_core::thunk::{Restoring, Thunk, protected, unwrapped};
+use plimsoll_core::transaction::ThunkId;
+
+/// The value of the marker during an import. It only pauses jobs.
+pub const IMPORTING: &str = "import";
+
+/// Whether this value of the marker says that the database is half restored.
+pub fn is_of_restore(marker: &Value) -> bool {
+    marker.as_bytes() != IMPORTING.as_bytes()
+}
+
+/// Whether a call, in or out of a wrapper, is of a thunk that restores use. This decodes little.
+pub fn may_restore(intent: &Intent) -> bool {
+    matches!(&*intent.thunk.name, Administer::NAME | Restoring::NAME | Erase::NAME)
+}
+
+/// What a call does to the marks of a restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Marking {
+    /// It needs an empty database or the fence, removes the marker, or sets that of an import.
+    Guarded,
+    /// It marks the database as being restored, whatever that holds.
+    Unguarded,
+}
+
+/// `None` for a call that has nothing to do with those marks.
+pub fn marking(thunk: &ThunkId, arguments: &Value) -> Option<Marking> {
+    let (thunk, arguments) = unwrapped(thunk, arguments);
+    match &*thunk.name {
+        Restoring::NAME => Some(Marking::Unguarded),
+        Erase::NAME => Some(Marking::Guarded),
+        Administer::NAME => match decode_value(&arguments).ok()? {
+            Administer::Fence(_) | Administer::Restore(..) => Some(Marking::Guarded),
+            Administer::Load(entries) => entries
+                .iter()
+                .filter(|(key, _)| key.as_bytes() == Restoring::UNFINISHED.as_bytes())
+                .map(|(_, marker)| match marker.as_ref().is_some_and(is_of_restore) {
+                    true => Marking::Unguarded,
+                    false => Marking::Guarded,
+                })
+                .max(),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+/// A read that finds nothing if the database is empty enough for a restore.
+pub fn any_data() -> Query {
+    let ranges = protected::unprotected(&KeyRange::from(Key::default()).of_users());
+    Query {
+        keys: Vec::new(),
+        ranges: ranges.into_iter().map(|range| Scan::forward(range, 1)).collect(),
+    }
+}

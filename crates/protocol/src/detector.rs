@@ -1,0 +1,637 @@
+//! Which nodes are alive, as far as one node can tell, and when to propose another epoch because of
+//! it.
+//!
+//! There are two signs of life. A node is *heard* when a message of it comes that belongs to the
+//! current epoch. A coordinator also *moves*: its stream grows. A coordinator that does not move
+//! holds back the watermark of every node. The others then propose an epoch without it, whatever
+//! else they hear of it. See `docs/internals/protocol.md#failure-detection`.
+//!
+//! While the cluster is active, every coordinator sends a frame in each quiet tick at least. So a
+//! silence of a few is a sign of failure. How many it takes depends on the recent pauses of all
+//! nodes, this one included. In an idle cluster, nodes send seldom. There a node may be silent for
+//! [`suspect_after`](Profile::suspect_after), which is also the longest silence in any case. Time
+//! in which this node itself did not run, or heard no node at all, does not count as silence of
+//! other nodes.
+//!
+//! A removed coordinator comes back once it has been heard for some time without a pause. Each
+//! further removal makes that time longer. The detector only guesses. A wrong guess costs a change
+//! of the epoch, and nothing else.
+//!
+//! A process hears each node once, so the detectors of all its groups borrow one [`Liveness`]. Each
+//! adds what it sees of its own streams.
+
+mod lag;
+mod liveness;
+mod pauses;
+mod rest;
+mod signs;
+mod silence;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{Hash, Hasher};
+use std::time::Duration;
+
+use self::lag::Lag;
+use self::liveness::Heard;
+pub(crate) use self::liveness::Liveness;
+pub use self::rest::Rest;
+use self::rest::{OUTINGS_KEPT_FOR, REST_MIN};
+use self::signs::Signs;
+use super::config::{Membership, Profile};
+use super::node_map::NodeMap;
+use plimsoll_core::id::NodeId;
+use plimsoll_core::quorum::majority;
+use plimsoll_core::time::{Hlc, Monotonic};
+
+/// When each node last gave a sign of life.
+#[derive(Clone, Debug)]
+pub(crate) struct Detector {
+    own: NodeId,
+    scope: Scope,
+
+    /// Every member and coordinator, this node included.
+    signs: NodeMap<Signs>,
+    /// How much of the time that the process has forgiven is taken into `signs`.
+    forgiven: Duration,
+    /// When the streams were last compared.
+    compared_at: Monotonic,
+    /// The last pause of this node, until another node is known to have run meanwhile.
+    slept: Option<Duration>,
+    /// The coordinators of the root group, if this is another group. Only they may return.
+    seated: Option<Vec<NodeId>>,
+}
+
+/// Which nodes the [`Liveness`] tracks, and whether this detector decides that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Scope {
+    /// Those of this detector's epoch. The process has no groups.
+    Epoch,
+    /// All peers of the process. This is the root group's detector.
+    Process,
+    /// Those that the root group's detector has chosen.
+    Borrowed,
+}
+
+/// The longest pause that has no consequence. It is half of the least patience.
+fn noticed_above(profile: &Profile) -> Duration {
+    profile.suspect_after / 20
+}
+
+/// The members and coordinators, and this node.
+fn everybody(own: NodeId, membership: &Membership) -> impl Iterator<Item = NodeId> {
+    membership.peers_of(own).into_iter().chain([own])
+}
+
+impl Detector {
+    /// The state in which every node has just been heard and has moved.
+    pub(crate) fn new(own: NodeId, membership: &Membership, now: Monotonic) -> Self {
+        Self {
+            own,
+            scope: Scope::Epoch,
+
+            signs: everybody(own, membership).map(|node| (node, Signs::new(now))).collect(),
+            forgiven: Duration::ZERO,
+            compared_at: now,
+            slept: None,
+            seated: None,
+        }
+    }
+
+    /// Makes this the detector of a process with groups, which has these peers in any epoch.
+    pub(crate) fn listen_to(&mut self, liveness: &mut Liveness, peers: &[NodeId]) {
+        self.scope = Scope::Process;
+        let now = self.heard(liveness, self.own).at;
+        peers.iter().for_each(|peer| liveness.add(*peer, now));
+    }
+
+    /// Makes this the detector of a group that owns keys.
+    pub(crate) fn join_process(&mut self) {
+        self.scope = Scope::Borrowed;
+    }
+
+    /// Whether this is the detector of a group that owns keys.
+    pub(crate) fn is_borrowed(&self) -> bool {
+        self.scope == Scope::Borrowed
+    }
+
+    /// Forgets all signs: every node has just been heard and has moved.
+    pub(crate) fn begin(&mut self, liveness: &mut Liveness, membership: &Membership, now: Monotonic) {
+        *self = self.fresh(membership, now);
+        self.renew(liveness, membership, now);
+        if self.scope != Scope::Borrowed {
+            liveness.nodes = Liveness::new(liveness.nodes.keys(), now).nodes;
+            for (node, signs) in self.signs.iter_mut() {
+                signs.is_unheard = *node != self.own && !membership.is_coordinator(*node);
+            }
+        }
+    }
+
+    /// A detector that knows nothing of the streams of `membership`.
+    fn fresh(&self, membership: &Membership, now: Monotonic) -> Self {
+        let mut next = Self::new(self.own, membership, now);
+        (next.scope, next.forgiven) = (self.scope, self.forgiven);
+        if let Some(seated) = &self.seated {
+            next.follow(seated, now);
+        }
+        next
+    }
+
+    /// Carries what the process has heard over to the epoch of `membership`.
+    fn renew(&self, liveness: &mut Liveness, membership: &Membership, now: Monotonic) {
+        *liveness = match self.scope {
+            Scope::Epoch => liveness.succeed(everybody(self.own, membership), now),
+            Scope::Process => liveness.succeed(liveness.nodes.keys(), now),
+            Scope::Borrowed => return,
+        };
+    }
+
+    /// The detector for the next epoch. `ended` is the membership of the epoch that has ended.
+    ///
+    /// The coordinators of the new epoch were alive when it was decided, and have had no time yet
+    /// to move. Of the other nodes nothing new is known.
+    pub(crate) fn succeed(
+        &self,
+        liveness: &mut Liveness,
+        ended: &Membership,
+        membership: &Membership,
+        now: Monotonic,
+    ) -> Self {
+        let mut next = self.fresh(membership, now);
+        // The nodes that would coordinate now if all of them could. The placement leaves out the
+        // others, so these were not removed for their silence.
+        let able = ended.coordinators.iter().chain(&membership.coordinators).copied();
+        let wanted = membership.placement.choose(&able.collect(), &ended.coordinators);
+        for (node, signs) in next.signs.iter_mut() {
+            let Some(known) = self.signs.get(node) else { continue };
+            let is_removed = ended.is_coordinator(*node) && !membership.is_coordinator(*node);
+            let is_put_out = is_removed && !known.has_resigned && wanted.contains(node);
+            signs.outings.clone_from(&known.outings);
+            signs.outings.retain(|outing| now.since(*outing) < OUTINGS_KEPT_FOR);
+            (signs.was_limping, signs.was_gone) = match is_put_out {
+                true => (known.lag.is_limping(), self.heard(liveness, *node).is_gone),
+                false => (known.was_limping, known.was_gone),
+            };
+            if !membership.is_coordinator(*node) {
+                (signs.seen_at, signs.moved_at) = (known.seen_at, known.moved_at);
+                (signs.rests_from, signs.is_unheard) = (known.rests_from, known.is_unheard);
+            }
+            if is_put_out {
+                signs.outings.push(now);
+                (signs.rests_from, signs.is_unheard) = (now, *node != self.own);
+            }
+        }
+        self.renew(liveness, membership, now);
+        next
+    }
+
+    /// What the process has heard of `node`, with what this group has seen of it.
+    fn heard(&self, liveness: &Liveness, node: NodeId) -> Heard {
+        let mut heard = liveness.nodes.get(&node).copied().unwrap_or_default();
+        if let Some(signs) = self.signs.get(&node) {
+            heard.at = heard.at.max(signs.seen_at);
+            heard.steady_since = heard.steady_since.max(signs.rests_from);
+        }
+        heard
+    }
+
+    /// Notes that this node runs. `late` says by how much later than planned. For that time, the
+    /// silence of other nodes does not count. `active_since` says since when the cluster has been
+    /// active.
+    pub(crate) fn on_step(
+        &mut self,
+        liveness: &mut Liveness,
+        late: Duration,
+        active_since: Option<Monotonic>,
+        now: Monotonic,
+        profile: &Profile,
+    ) {
+        liveness.active_since = active_since;
+        let is_long = late > noticed_above(profile) && late > self.patience(liveness, now, profile);
+        if late > noticed_above(profile) {
+            self.forgive(liveness, late, now);
+            self.on_slept(late);
+        }
+        if let Some(own) = liveness.nodes.get_mut(&self.own) {
+            own.at = now;
+            if is_long {
+                own.steady_since = now;
+            }
+        }
+    }
+
+    /// Notes the coordinators of the root group, which need not be members of this one. Returns
+    /// whether they have changed.
+    pub(crate) fn follow(&mut self, seated: &[NodeId], now: Monotonic) -> bool {
+        let is_new = self.seated.as_deref() != Some(seated);
+        if is_new {
+            for node in seated {
+                self.signs.add(*node, Signs::new(now));
+            }
+            self.seated = Some(seated.to_vec());
+        }
+        is_new
+    }
+
+    /// How many nodes may propose an epoch with these coordinators before this one does.
+    pub(crate) fn rank(
+        &self,
+        liveness: &Liveness,
+        ending: &Membership,
+        coordinators: &[NodeId],
+        profile: &Profile,
+    ) -> usize {
+        if self.seated.is_none() {
+            return coordinators.iter().filter(|node| **node < self.own).count();
+        }
+        // Only members propose, and it may be that none of them coordinates.
+        let is_able = |node: &&NodeId| match ending.is_coordinator(**node) {
+            true => coordinators.contains(node),
+            false => self.is_live(liveness, **node, self.heard(liveness, self.own).at, profile),
+        };
+        ending
+            .members
+            .iter()
+            .filter(|node| **node < self.own)
+            .filter(is_able)
+            .count()
+    }
+
+    /// Does not count a time as silence of other nodes.
+    fn forgive(&mut self, liveness: &mut Liveness, silence: Duration, now: Monotonic) {
+        liveness.forgive(silence, now);
+        self.take_in_forgiven(liveness, now);
+    }
+
+    /// The same for the time that any detector of the process has forgiven since the last call.
+    pub(crate) fn take_in_forgiven(&mut self, liveness: &Liveness, now: Monotonic) {
+        if self.forgiven == liveness.forgiven {
+            return;
+        }
+        let silence = liveness.forgiven - std::mem::replace(&mut self.forgiven, liveness.forgiven);
+        for signs in self.signs.values_mut() {
+            signs.seen_at = signs.seen_at.plus(silence).min(now);
+            signs.moved_at = signs.moved_at.plus(silence).min(now);
+        }
+    }
+
+    /// Notes that nodes had no reason to send until now.
+    pub(crate) fn forgive_silence(&mut self, liveness: &mut Liveness, now: Monotonic) {
+        for signs in self.signs.values_mut() {
+            (signs.seen_at, signs.moved_at) = (now, now);
+        }
+        if self.scope != Scope::Borrowed {
+            for heard in liveness.nodes.values_mut() {
+                (heard.at, heard.last_message) = (now, now);
+            }
+        }
+    }
+
+    /// Notes that a message of `node` has come that belongs to the current epoch.
+    pub(crate) fn on_heard(&mut self, liveness: &mut Liveness, node: NodeId, now: Monotonic, profile: &Profile) {
+        self.on_seen(liveness, node, now, profile);
+        if let Some(heard) = liveness.nodes.get_mut(&node) {
+            (heard.at, heard.last_message) = (now, now);
+        }
+    }
+
+    /// The same if another node may have carried the message.
+    pub(crate) fn on_seen(&mut self, liveness: &mut Liveness, node: NodeId, now: Monotonic, profile: &Profile) {
+        // Most messages follow closely on the last one, and need no look at the other nodes.
+        let is_known = liveness.nodes.contains_key(&node);
+        let mut pause = None;
+        if node == self.own || !is_known || now.since(self.heard(liveness, node).at) > noticed_above(profile) {
+            self.end_common_silence(liveness, now, profile);
+            let (heard, pauses) = (
+                self.heard(liveness, node),
+                (liveness.active_since, self.patience(liveness, now, profile)),
+            );
+            pause = heard.is_silent(pauses, now, profile).then(|| now.since(heard.at));
+        }
+        if let Some(heard) = liveness.nodes.get_mut(&node) {
+            if let Some(pause) = pause {
+                heard.steady_since = now;
+                // The node was silent for that long, and is alive nevertheless. So pauses may be
+                // this long here. A node that was away for longer has probably restarted.
+                if pause <= profile.suspect_after {
+                    heard.pauses.note(pause, now);
+                }
+            }
+            heard.is_gone = false;
+        }
+        if let Some(signs) = self.signs.get_mut(&node) {
+            // It has hardly restarted since it was removed. So it was not gone, but slow.
+            let is_soon = |outing: &Monotonic| now.since(*outing) < profile.suspect_after;
+            signs.was_limping |= !signs.was_gone && signs.outings.last().is_some_and(is_soon);
+            (signs.seen_at, signs.is_unheard) = (now, false);
+        }
+    }
+
+    /// Notes that this node or another one holds the stream of `node` up to `position`. `carried`
+    /// is how long this news was on its way from the other node.
+    pub(crate) fn on_moved(
+        &mut self,
+        liveness: &mut Liveness,
+        node: NodeId,
+        position: Hlc,
+        carried: Duration,
+        now: Monotonic,
+    ) {
+        self.learn_from_sleep(liveness, node, position, now);
+        // A stream of another group may pause for reasons of that group.
+        let active_since = liveness.active_since.filter(|_| self.scope != Scope::Borrowed);
+        if let Some(signs) = self.signs.get_mut(&node).filter(|signs| position > signs.position)
+            && let Some(heard) = liveness.nodes.get_mut(&node)
+        {
+            signs.position = position;
+            let sent_at = now.minus(heard.one_way + carried);
+            if active_since.is_some_and(|since| signs.has_moved && signs.moved_at >= since) {
+                heard.pauses.note(sent_at.since(signs.moved_at), now);
+            }
+            // A message that had come directly would have come then.
+            signs.seen_at = sent_at.plus(heard.one_way * 2).min(now).max(signs.seen_at);
+            signs.moved_at = sent_at.max(signs.moved_at);
+            signs.has_moved = true;
+        }
+    }
+
+    /// Notes how long messages of `node` are on their way.
+    pub(crate) fn on_measured(&mut self, liveness: &mut Liveness, node: NodeId, one_way: Duration) {
+        if let Some(heard) = liveness.nodes.get_mut(&node) {
+            heard.one_way = one_way;
+        }
+    }
+
+    /// Notes that the stream of `node` has come to its end.
+    pub(crate) fn on_resigned(&mut self, node: NodeId) {
+        if let Some(signs) = self.signs.get_mut(&node) {
+            signs.has_resigned = true;
+        }
+    }
+
+    /// Lets the backoff of `node` begin again, because it says that it could not do its part.
+    pub(crate) fn prolong_backoff(&mut self, node: NodeId, now: Monotonic) {
+        if let Some(signs) = self.signs.get_mut(&node) {
+            signs.rests_from = now;
+        }
+    }
+
+    /// Notes that nothing listens any more at the address of `node`: its process has ended.
+    pub(crate) fn on_gone(&mut self, liveness: &mut Liveness, node: NodeId) {
+        if let Some(heard) = liveness.nodes.get_mut(&node) {
+            heard.is_gone = true;
+        }
+    }
+
+    /// Whether it is time to compare how far the coordinators' streams have come.
+    pub(crate) fn compares_streams(&self, liveness: &Liveness, now: Monotonic) -> bool {
+        liveness.active_since.is_some() && now.since(self.compared_at) >= Lag::LOOK_EVERY
+    }
+
+    /// Notes how far coordinators are behind the middle one, in what a majority holds of their
+    /// streams.
+    pub(crate) fn on_compared(
+        &mut self,
+        liveness: &Liveness,
+        behind: impl IntoIterator<Item = (NodeId, Duration)>,
+        now: Monotonic,
+    ) {
+        let passed = now.since(self.compared_at).min(Lag::LOOK_EVERY * 2);
+        self.compared_at = now;
+        // A distant coordinator is behind by the delay of the link, and by that of a detour if
+        // there is one.
+        let one_way = self.signs.keys().map(|node| self.heard(liveness, node).one_way);
+        let farthest = one_way.max().unwrap_or_default();
+        let late_from = Lag::LATE_FROM.max(farthest * 3);
+        for (node, behind) in behind {
+            if let Some(signs) = self.signs.get_mut(&node) {
+                signs.lag.note(behind > late_from, passed, now);
+            }
+        }
+    }
+
+    /// Whether `node` was heard within `suspect_after`. For this node itself it is always true.
+    pub(crate) fn is_live(&self, liveness: &Liveness, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
+        let (heard, is_known) = (self.heard(liveness, node), liveness.nodes.contains_key(&node));
+        node == self.own || is_known && !heard.is_gone && now.since(heard.at) < profile.suspect_after
+    }
+
+    /// Whether `node` counts when code is checked. It does if it was heard recently. It also does
+    /// if it coordinates and has not resigned, because no majority has agreed yet that it is gone.
+    pub(crate) fn is_present(
+        &self,
+        liveness: &Liveness,
+        node: NodeId,
+        membership: &Membership,
+        now: Monotonic,
+        profile: &Profile,
+    ) -> bool {
+        let has_resigned = self.signs.get(&node).is_some_and(|signs| signs.has_resigned);
+        membership.is_coordinator(node) && !has_resigned || self.is_live(liveness, node, now, profile)
+    }
+
+    /// Whether `node`, which may have been removed, has been heard for long enough to coordinate.
+    pub(crate) fn is_fit(&self, liveness: &Liveness, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
+        let rested = now.since(self.heard(liveness, node).steady_since);
+        let is_rested = |signs: &Signs| match &self.seated {
+            // The root group makes a node rest for long. If groups did so too, each might keep out
+            // another front, and no front could issue over them.
+            Some(seated) => seated.contains(&node) && rested >= signs.rest(now, profile).min(REST_MIN),
+            None => rested >= signs.rest(now, profile),
+        };
+        let signs = self.signs.get(&node);
+        signs.is_some_and(|signs| !signs.is_unheard && is_rested(signs))
+    }
+
+    /// The members that were removed from the coordinators within the last ten minutes and do not
+    /// coordinate now.
+    pub(crate) fn resting(
+        &self,
+        liveness: &Liveness,
+        membership: &Membership,
+        now: Monotonic,
+        profile: &Profile,
+    ) -> BTreeMap<NodeId, Rest> {
+        let members = self.signs.iter().filter(|(node, _)| membership.is_member(**node));
+        let resting = members.filter(|(node, signs)| !membership.is_coordinator(**node) && signs.outings(now) > 0);
+        let rest = |(node, signs): (&NodeId, &Signs)| {
+            let rested = now.since(self.heard(liveness, *node).steady_since);
+            let rest = Rest {
+                outings: signs.outings(now) as u32,
+                was_limping: signs.was_limping,
+                left_ms: signs.rest(now, profile).saturating_sub(rested).as_millis() as u64,
+            };
+            (*node, rest)
+        };
+        resting.map(rest).collect()
+    }
+
+    /// How long a pause of an active coordinator may be. Where machines are busy, all nodes make
+    /// pauses. The node with the longest one is left out, so no node is given more time because of
+    /// its own pauses.
+    pub(crate) fn patience(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> Duration {
+        const FACTOR: u32 = 3;
+        let (mut longest, mut second) = (Duration::ZERO, Duration::ZERO);
+        for pause in self
+            .signs
+            .keys()
+            .map(|node| self.heard(liveness, node).pauses.longest(now))
+        {
+            second = second.max(pause.min(longest));
+            longest = longest.max(pause);
+        }
+        (second * FACTOR).clamp(profile.suspect_after / 10, profile.suspect_after)
+    }
+
+    /// The last sign of life of a coordinator, and how long it may be silent after that. While the
+    /// epoch is fenced, no stream grows, so any message counts as a sign.
+    fn silent_from(
+        &self,
+        liveness: &Liveness,
+        (node, signs): (NodeId, &Signs),
+        is_fenced: bool,
+        pause_max: Duration,
+        profile: &Profile,
+    ) -> (Monotonic, Duration) {
+        let heard = self.heard(liveness, node);
+        let last = if is_fenced { heard.at } else { signs.moved_at };
+        let slow = (last, profile.suspect_after);
+        match liveness.active_since {
+            Some(since) if signs.has_moved => {
+                // Any message counts as a sign here, because a large record on its way keeps the
+                // stream from growing.
+                let quick = (heard.expected_from(since), pause_max);
+                if quick.0.plus(quick.1) < slow.0.plus(slow.1) {
+                    quick
+                } else {
+                    slow
+                }
+            }
+            _ => slow,
+        }
+    }
+
+    /// When the next coordinator will have been silent for too long, if none of them gives a sign.
+    /// [`Monotonic::NEVER`] if there is no such moment.
+    pub(crate) fn suspects_at(
+        &self,
+        liveness: &Liveness,
+        membership: &Membership,
+        now: Monotonic,
+        profile: &Profile,
+    ) -> Monotonic {
+        let is_suspect =
+            |node: &NodeId, signs: &Signs| *node != self.own && membership.is_coordinator(*node) && !signs.has_resigned;
+        let coordinators = self.signs.iter().filter(|(node, signs)| is_suspect(node, signs));
+        let pause_max = self.patience(liveness, now, profile);
+        let due = coordinators.map(|(node, signs)| {
+            let (last, patience) = self.silent_from(liveness, (*node, signs), false, pause_max, profile);
+            last.plus(patience)
+        });
+        due.filter(|due| *due > now).min().unwrap_or(Monotonic::NEVER)
+    }
+
+    /// The nodes that should coordinate next; none if these are the current coordinators.
+    ///
+    /// `is_fenced` says whether the epoch is fenced here. Then no stream grows, and any message is
+    /// enough as a sign of life.
+    ///
+    /// A coordinator that has resigned is no reason to end the epoch, and will not coordinate in
+    /// the next one. If this node was removed, its own return is no reason either: other nodes know
+    /// better whether it may come back.
+    ///
+    /// The result is also none while no majority is heard. Nothing can be decided then, and this
+    /// node may be the one that is cut off.
+    pub(crate) fn wish(
+        &self,
+        liveness: &Liveness,
+        membership: &Membership,
+        is_fenced: bool,
+        now: Monotonic,
+        profile: &Profile,
+    ) -> Option<Vec<NodeId>> {
+        let pause_max = self.patience(liveness, now, profile);
+        let is_lost = |node: &NodeId, signs: &Signs, is_early: bool| {
+            let (last, patience) = self.silent_from(liveness, (*node, signs), is_fenced, pause_max, profile);
+            let patience = if is_early { patience * 3 / 4 } else { patience };
+            *node != self.own
+                && (self.heard(liveness, *node).is_gone || now.since(last) >= patience || signs.lag.is_limping())
+        };
+        let coordinators = || {
+            let coordinators = self.signs.iter().filter(|(node, _)| membership.is_coordinator(**node));
+            coordinators.filter(|(_, signs)| !signs.has_resigned)
+        };
+        // If the epoch ends because of one coordinator, others that were silent for nearly as long
+        // are removed as well: they probably died at the same time.
+        let is_early = is_fenced || coordinators().any(|(node, signs)| is_lost(node, signs, false));
+        let stay = coordinators().filter(|(node, signs)| !is_lost(node, signs, is_early));
+        let stay: BTreeSet<NodeId> = stay.map(|(node, _)| *node).collect();
+        let is_heard = |node: &NodeId| {
+            let heard = self.heard(liveness, *node);
+            *node == self.own || !heard.is_gone && now.since(heard.at) < profile.suspect_after / 2
+        };
+        let waiting = self.signs.keys().filter(|node| !membership.is_coordinator(*node));
+        let waiting: BTreeSet<NodeId> = waiting.filter(is_heard).collect();
+        let heard = stay.union(&waiting).filter(|node| membership.is_member(**node)).count();
+        if heard < majority(membership.members.len()) {
+            return None;
+        }
+        let fit = waiting
+            .iter()
+            .filter(|node| self.is_fit(liveness, **node, now, profile));
+        let mut wish: BTreeSet<NodeId> = stay.iter().chain(fit).copied().collect();
+        if wish.is_empty() {
+            // An epoch needs a coordinator.
+            wish = waiting;
+        }
+        let is_asked_for = |node: &NodeId| *node != self.own || stay.contains(node) || stay.is_empty();
+        let choose = |able: &BTreeSet<NodeId>| membership.placement.choose(able, &membership.coordinators);
+        let asked_for = choose(&wish.iter().copied().filter(is_asked_for).collect());
+        let is_same = asked_for.iter().eq(coordinators().map(|(node, _)| node));
+        (!is_same).then(|| choose(&wish).into_iter().collect())
+    }
+}
+
+impl Detector {
+    /// The hash for model checks, which covers `liveness` too. Of two times, only the later one
+    /// counts.
+    pub(crate) fn fingerprint(&self, liveness: &Liveness, state: &mut impl Hasher) {
+        let Self {
+            own,
+            scope,
+            signs,
+            forgiven,
+            compared_at,
+            slept,
+            seated,
+        } = self;
+        (own, scope, compared_at, slept, seated).hash(state);
+        (
+            liveness.active_since,
+            liveness.forgiven_at,
+            liveness.forgiven.saturating_sub(*forgiven),
+        )
+            .hash(state);
+        liveness
+            .nodes
+            .keys()
+            .for_each(|node| (node, self.heard(liveness, node)).hash(state));
+        for (node, signs) in signs.iter() {
+            let Heard {
+                at: seen_at,
+                steady_since: rests_from,
+                ..
+            } = self.heard(liveness, *node);
+            (
+                node,
+                Signs {
+                    seen_at,
+                    rests_from,
+                    ..signs.clone()
+                },
+            )
+                .hash(state);
+        }
+    }
+}

@@ -1,0 +1,303 @@
+//! The keys of one run, at a cost that does not depend on how many versions they have.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::block::{Block, RowSpan};
+use super::file::RunFile;
+use super::name::{compare_keys, cut, is_upto};
+use super::row::Row;
+use super::run::{Part, Run};
+use super::section::Section;
+use crate::StoreError;
+use plimsoll_core::key::{Direction, Key, KeyRange};
+use plimsoll_core::time::Timestamp;
+
+/// Stands at one key of a range.
+pub(crate) struct KeyCursor {
+    file: Arc<RunFile>,
+    section: Arc<Section>,
+    /// The rest of the range, if the run goes on beyond that section.
+    rest: Option<Box<(Arc<Run>, KeyRange)>>,
+    is_forward: bool,
+    /// The bound of the range towards which it moves.
+    bound: Option<Key>,
+    position: Position,
+}
+
+enum Position {
+    /// At the version of a key that comes first in its direction.
+    Row {
+        number: usize,
+        block: Block,
+        place: usize,
+        span: RowSpan,
+    },
+    /// At one of the section's [chains](Section::chains), none of which it has read.
+    Chain(Range<usize>),
+    End,
+}
+
+impl KeyCursor {
+    /// A cursor at the first key that the run has of a range, if it has any.
+    pub(crate) fn new(run: &Arc<Run>, range: &KeyRange, direction: Direction) -> Result<Option<Self>, StoreError> {
+        let Some(mut cursor) = Self::in_first_section(run, range, direction == Direction::Forward)? else {
+            return Ok(None);
+        };
+        cursor.keep_going()?;
+        Ok(Some(cursor).filter(|cursor| cursor.key().is_some()))
+    }
+
+    #[inline(always)]
+    fn in_first_section(run: &Arc<Run>, range: &KeyRange, is_forward: bool) -> Result<Option<Self>, StoreError> {
+        let parts = run.parts_within(range);
+        let Some((Part { file, first }, others)) = (if is_forward {
+            parts.split_first()
+        } else {
+            parts.split_last()
+        }) else {
+            return Ok(None);
+        };
+        let (start, end) = (range.start().max(first), range.end());
+        let (number, rest) = if is_forward {
+            let number = file.section_for(start.as_bytes());
+            let next = file
+                .separator(number + 1)
+                .or(others.first().map(|next| next.first.as_bytes()));
+            (number, next.map(|next| range.within(&KeyRange::from(Key::new(next)))))
+        } else {
+            let number = end.map_or(file.sections() - 1, |end| {
+                let number = file.section_for(end.as_bytes());
+                number - usize::from(file.separator(number) == Some(end.as_bytes()))
+            });
+            let within = file.separator(number).filter(|lowest| *lowest > start.as_bytes());
+            let lowest = within.or(others.last().map(|_| first.as_bytes()));
+            (
+                number,
+                lowest.map(|lowest| KeyRange::new(range.start().clone(), Key::new(lowest))),
+            )
+        };
+        let (from, bound) = if is_forward {
+            (Some(start), end)
+        } else {
+            (end, Some(start))
+        };
+        let mut cursor = Self {
+            file: Arc::clone(file),
+            section: file.section(number)?.into_owned(),
+            rest: rest
+                .filter(|rest| !rest.is_empty())
+                .map(|rest| Box::new((Arc::clone(run), rest))),
+            is_forward,
+            bound: bound.cloned(),
+            position: Position::End,
+        };
+        cursor.seek(|key| from.is_none_or(|from| compare_keys(key, from.as_bytes()).is_lt()))?;
+        Ok(Some(cursor))
+    }
+
+    /// Ends at the bound, and goes on from the end of a section to the next that has a key.
+    #[inline(always)]
+    fn keep_going(&mut self) -> Result<(), StoreError> {
+        self.keep_within_range();
+        match self.position {
+            Position::End if self.rest.is_some() => self.enter_rest(),
+            _ => Ok(()),
+        }
+    }
+
+    #[cold]
+    fn enter_rest(&mut self) -> Result<(), StoreError> {
+        while let Some(rest) = self.rest.take_if(|_| matches!(self.position, Position::End))
+            && let Some(next) = Self::in_first_section(&rest.0, &rest.1, self.is_forward)?
+        {
+            *self = next;
+            self.keep_within_range();
+        }
+        Ok(())
+    }
+
+    /// The key; `None` behind the last one.
+    #[inline]
+    pub(crate) fn key(&self) -> Option<&[u8]> {
+        match &self.position {
+            Position::Row { block, span, .. } => Some(block.row_in(*span).key()),
+            Position::Chain(blocks) => Some(self.section.index.key(blocks.start)),
+            Position::End => None,
+        }
+    }
+
+    /// What `read` makes of the newest version of its `key` at or below `at`.
+    #[inline]
+    pub(crate) fn reached<T>(
+        &self,
+        (key, at): (&[u8], Timestamp),
+        read: impl FnOnce(Row<'_>) -> T,
+    ) -> Result<Option<T>, StoreError> {
+        if let Position::Row {
+            number,
+            block,
+            place,
+            span,
+        } = &self.position
+        {
+            let row = block.row_in(*span);
+            let next = || match place + 1 < block.rows() {
+                true => Some(block.row(place + 1).name),
+                false => (number + 1 < self.section.blocks()).then(|| self.section.index.name(number + 1)),
+            };
+            let is_newest = !self.is_forward || next().is_none_or(|next| !is_upto(next, key, at));
+            if is_newest && row.at() <= at {
+                return Ok(Some(read(row)));
+            }
+        }
+        let found = self.file.find(&self.section, (key, at))?;
+        Ok(found.map(|(block, row)| read(block.row(row))))
+    }
+
+    /// Moves forward over the keys below `limit` that have a single version, which is a value at or
+    /// below `at`, for as long as `take` takes them. It stays within its block.
+    #[inline]
+    pub(crate) fn take_sole(
+        &mut self,
+        (at, limit): (Timestamp, Option<&[u8]>),
+        mut take: impl FnMut(&[u8], Timestamp, &[u8]) -> bool,
+    ) {
+        let Position::Row { block, place, span, .. } = &mut self.position else {
+            return;
+        };
+        let limit = limit.into_iter().chain(self.bound.as_ref().map(Key::as_bytes)).min();
+        let last_key = block.key(block.rows() - 1);
+        let limit = limit.filter(|limit| compare_keys(limit, last_key).is_le());
+        let mut row = block.row_in(*span);
+        while *place + 1 < block.rows() {
+            let next_span = block.span(*place + 1);
+            let (next, key, timestamp) = (block.row_in(next_span), row.key(), row.at());
+            let is_sole = timestamp <= at
+                && compare_keys(key, next.key()).is_ne()
+                && limit.is_none_or(|limit| compare_keys(key, limit).is_lt());
+            if !is_sole || !row.value().is_some_and(|value| take(key, timestamp, value)) {
+                break;
+            }
+            (*place, *span, row) = (*place + 1, next_span, next);
+        }
+        self.keep_within_range();
+    }
+
+    /// Moves past all versions of its `key`.
+    #[inline]
+    pub(crate) fn pass(&mut self, key: &[u8]) -> Result<(), StoreError> {
+        let is_forward = self.is_forward;
+        let is_below = |other: &[u8]| {
+            if is_forward {
+                compare_keys(other, key).is_le()
+            } else {
+                compare_keys(other, key).is_lt()
+            }
+        };
+        // The next row, and then the next block, are far likelier than anything beyond.
+        for attempt in 0.. {
+            match &self.position {
+                Position::Chain(blocks) => self.leave(blocks.clone())?,
+                Position::Row { place, .. } if attempt == 0 => self.stand_beside(place + usize::from(is_forward))?,
+                Position::Row { block, .. } if attempt < 3 => {
+                    self.stand_beside(block.count_while(|name| is_below(cut(name).0)))?
+                }
+                _ => self.seek(is_below)?,
+            }
+            if self.key().is_none_or(|next| compare_keys(next, key).is_ne()) {
+                break;
+            }
+        }
+        self.keep_going()
+    }
+
+    /// Moves to the first key that is not below, or backwards to the last one that is.
+    fn seek(&mut self, is_below: impl Fn(&[u8]) -> bool) -> Result<(), StoreError> {
+        let Some(number) = self
+            .section
+            .index
+            .count_while(|name| is_below(cut(name).0))
+            .checked_sub(1)
+        else {
+            return self.leave(0..0);
+        };
+        self.enter(number, None)?;
+        match &self.position {
+            Position::Row { block, .. } => self.stand_beside(block.count_while(|name| is_below(cut(name).0))),
+            Position::Chain(blocks) if self.is_forward => self.leave(blocks.clone()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Moves to the row behind the first `rows` of its block, or backwards to the last of them.
+    #[inline]
+    fn stand_beside(&mut self, rows: usize) -> Result<(), StoreError> {
+        let Position::Row {
+            number,
+            block,
+            place,
+            span,
+        } = &mut self.position
+        else {
+            return Ok(());
+        };
+        let own = *number..*number + 1;
+        match rows
+            .checked_sub(usize::from(!self.is_forward))
+            .filter(|next| *next < block.rows())
+        {
+            Some(next) => (*place, *span) = (next, block.span(next)),
+            None => self.leave(own)?,
+        }
+        Ok(())
+    }
+
+    /// Moves past these blocks. The next one is read only if it may have keys of the range.
+    fn leave(&mut self, blocks: Range<usize>) -> Result<(), StoreError> {
+        let edge = Some(if self.is_forward { blocks.end } else { blocks.start });
+        let edge = edge.filter(|edge| *edge < self.section.blocks() && self.is_within(self.section.index.key(*edge)));
+        let direction = if self.is_forward {
+            Direction::Forward
+        } else {
+            Direction::Backward
+        };
+        self.position = Position::End;
+        edge.and_then(|edge| edge.checked_sub(usize::from(!self.is_forward)))
+            .map_or(Ok(()), |next| {
+                self.enter(next, (!blocks.is_empty()).then_some(direction))
+            })
+    }
+
+    fn enter(&mut self, number: usize, scan: Option<Direction>) -> Result<(), StoreError> {
+        let chains = &self.section.chains;
+        self.position = match chains.get(chains.partition_point(|chain| chain.end <= number)) {
+            Some(chain) if chain.start <= number => Position::Chain(chain.clone()),
+            _ => {
+                let block = self.file.block(&self.section, number, scan)?;
+                let place = if self.is_forward { 0 } else { block.rows() - 1 };
+                Position::Row {
+                    number,
+                    span: block.span(place),
+                    block,
+                    place,
+                }
+            }
+        };
+        Ok(())
+    }
+
+    #[inline]
+    fn is_within(&self, key: &[u8]) -> bool {
+        self.bound
+            .as_ref()
+            .is_none_or(|bound| compare_keys(key, bound.as_bytes()).is_lt() == self.is_forward)
+    }
+
+    #[inline]
+    fn keep_within_range(&mut self) {
+        if self.key().is_some_and(|key| !self.is_within(key)) {
+            self.position = Position::End;
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! The catalog's lists of indexes and the list of reservations, as the last reads have found them.
+//!
+//! Every transaction that writes a row reads one or both. They seldom change, so they are not among
+//! the hot rows, and often they do not exist: each read would ask all layers and sorted runs.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use ahash::RandomState;
+use indexmap::IndexMap;
+
+use plimsoll_core::key::{INDEXES_PREFIX, Key, RESERVATIONS};
+use plimsoll_core::record::marks::original_bytes;
+use plimsoll_core::time::Timestamp;
+use plimsoll_core::transaction::Versioned;
+
+/// A client may read any number of absent keys.
+const ROWS_MAX: usize = 1_024;
+
+/// Their order has no effect.
+type Rows = IndexMap<Key, Option<Versioned>, RandomState>;
+
+#[derive(Debug, Default)]
+pub(super) struct CatalogRows {
+    rows: Mutex<Rows>,
+    /// All snapshots from this one on see the same rows.
+    since: Option<Timestamp>,
+}
+
+/// Whether this is the key of such a list, or of a group's copy of one.
+#[inline(always)]
+pub(super) fn is_listed(key: &Key) -> bool {
+    // The first byte tells nearly all keys apart.
+    key.as_bytes().first().is_some_and(|first| *first >= INDEXES_PREFIX[0]) && is_of_list(key)
+}
+
+fn is_of_list(key: &Key) -> bool {
+    let bytes = original_bytes(key).unwrap_or(key.as_bytes());
+    bytes.starts_with(INDEXES_PREFIX) || bytes == RESERVATIONS
+}
+
+impl CatalogRows {
+    /// Whether a read of `key` at `at` may use and fill this.
+    #[inline]
+    pub(super) fn serves(&self, key: &Key, at: Timestamp) -> bool {
+        is_listed(key) && Some(at) >= self.since
+    }
+
+    #[inline]
+    pub(super) fn get(&self, key: &Key) -> Option<Option<Versioned>> {
+        let rows = self.rows();
+        match rows.len() {
+            // To hash the key costs more than to look at a few.
+            ..=8 => rows.iter().find_map(|(known, row)| (known == key).then_some(row)),
+            _ => rows.get(key),
+        }
+        .cloned()
+    }
+
+    /// Keeps the result of a read that has not failed.
+    pub(super) fn keep(&self, key: &Key, found: Option<Versioned>) {
+        let mut rows = self.rows();
+        if rows.len() == ROWS_MAX {
+            rows.clear();
+        }
+        rows.insert(key.clone(), found);
+    }
+
+    /// Forgets a row that is written at `at`.
+    pub(super) fn forget_row(&mut self, key: &Key, at: Timestamp) {
+        self.since = self.since.max(Some(at));
+        self.rows().swap_remove(key);
+    }
+
+    /// Forgets all rows, because any of them may have changed up to `at`.
+    pub(super) fn forget(&mut self, at: Option<Timestamp>) {
+        self.since = self.since.max(at);
+        self.rows().clear();
+    }
+
+    fn rows(&self) -> MutexGuard<'_, Rows> {
+        // Every row is true by itself, so a change that a panic interrupted does no harm.
+        self.rows.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

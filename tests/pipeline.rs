@@ -7,14 +7,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use plimsoll::id::{NodeId, TransactionId};
+use plimsoll::id::{GroupId, NodeId, TransactionId};
 use plimsoll::key::{Key, KeyRange};
 use plimsoll::thunk::{Append, Evaluation, Increment, Put, Registry, Thunk};
 use plimsoll::transaction::{Abort, Footprint};
 use plimsoll_engine::client;
-use plimsoll_engine::driver::{Caller, ClientShare, Done, Policy, Report, Work, Worker};
-use plimsoll_engine::replica::MemoryState;
-use plimsoll_protocol::{Batch, Evaluated, SyncMark};
+use plimsoll_engine::engine::{Done, Policy, Report, Task, Work, Worker};
+use plimsoll_engine::replica::{MemoryState, ReplicaState};
+use plimsoll_protocol::host::News;
+use plimsoll_protocol::{Batch, Evaluated, Input, SyncMark};
 use proptest::prelude::*;
 use records::{
     Gather, Newer, Stamped, at_ms, batch, batches, cuts, end_of, evaluate_all, executor, full_registry, id_made_at_ms,
@@ -27,35 +28,38 @@ pub(crate) type Replica = Worker<MemoryState>;
 /// More time than any of the records takes: helpers come.
 pub(crate) const COSTLY: Duration = Duration::from_secs(9);
 
-/// Nobody asks.
-#[derive(Debug)]
-struct Nobody;
-
-impl Caller for Nobody {
-    fn share(&self) -> Option<&Arc<ClientShare>> {
-        None
-    }
-
-    fn is_gone(&self) -> bool {
-        false
-    }
-}
-
 pub(crate) fn worker(registry: Arc<Registry>) -> Replica {
     Worker::new(NodeId::new(1), MemoryState::new(registry), Policy::default())
 }
 
-/// Has the worker evaluate a batch that was handed out.
-pub(crate) fn evaluate(worker: &mut Replica, batch: &Arc<Batch>) -> Evaluated {
-    let (batch, behind) = (Arc::clone(batch), SyncMark::default());
-    let mut done = Vec::<Done<Nobody>>::new();
-    worker
-        .step(Work::Evaluate { batch, behind }, &mut done)
-        .expect("memory");
-    match done.pop() {
-        Some(Done::Report(Report::Evaluated(evaluated, _))) => evaluated,
-        other => panic!("{other:?}"),
+/// The work that has the root group evaluate a batch.
+pub(crate) fn evaluation_of(batch: Arc<Batch>) -> Work {
+    let void = Vec::new();
+    Work::Tasks {
+        tasks: vec![(GroupId::ROOT, Task::Evaluate { batch, void })],
+        behind: SyncMark::default(),
     }
+}
+
+/// The root group's batch, or the part of it, that the worker reports with this.
+pub(crate) fn evaluated_in<C>(done: &Done<C>) -> Option<&Evaluated> {
+    let Done::Report(Report::News { news, .. }) = done else {
+        return None;
+    };
+    match &news[..] {
+        [(GroupId::ROOT, News::Node(Input::Evaluated(evaluated)))] => Some(evaluated),
+        _ => None,
+    }
+}
+
+/// Has the worker evaluate a batch that was handed out.
+pub(crate) fn evaluate<S: ReplicaState>(worker: &mut Worker<S>, batch: &Arc<Batch>) -> Evaluated {
+    let mut done = Vec::<Done<()>>::new();
+    worker
+        .run(evaluation_of(Arc::clone(batch)), &mut done)
+        .expect("a sound store");
+    let evaluated = done.last().and_then(evaluated_in);
+    evaluated.unwrap_or_else(|| panic!("{done:?}")).clone()
 }
 
 proptest! {
@@ -77,7 +81,7 @@ proptest! {
         for (place, expected) in expected.into_iter().enumerate() {
             let (ahead, count) = helps[place % helps.len()];
             while out < batches.len() && out <= place + ahead {
-                pipeline.push(Arc::clone(&batches[out]));
+                pipeline.hand_out(GroupId::ROOT, Arc::clone(&batches[out]), &[]);
                 out += 1;
             }
             for _ in 0..count {
@@ -147,7 +151,7 @@ fn threads_come_to_what_one_thread_comes_to() {
                 scope.spawn(move || helper.run());
             }
             for batch in &batches {
-                pipeline.push(Arc::clone(batch));
+                pipeline.hand_out(GroupId::ROOT, Arc::clone(batch), &[]);
             }
             let mut evaluate = |batch| {
                 let evaluated = evaluate(&mut worker, batch);
@@ -186,12 +190,12 @@ fn nothing_behind_a_lacking_thunk_is_evaluated_and_batches_that_were_out_come_ba
     let (helper, pipeline) = (worker.helper(), worker.pipeline());
     evaluate(&mut worker, &Arc::new(batch(&[&increment(5, 9)], at_ms(6))));
     pipeline.note_effort(COSTLY);
-    pipeline.push(Arc::clone(&first));
-    pipeline.push(Arc::clone(&second));
+    pipeline.hand_out(GroupId::ROOT, Arc::clone(&first), &[]);
+    pipeline.hand_out(GroupId::ROOT, Arc::clone(&second), &[]);
     let stopped = evaluate(&mut worker, &first);
     assert_eq!((stopped.upto, stopped.settlements.len()), (at_ms(20).prev(), 1));
-    // The driver does not know of it yet.
-    pipeline.push(Arc::clone(&third));
+    // The engine does not know of it yet.
+    pipeline.hand_out(GroupId::ROOT, Arc::clone(&third), &[]);
     assert!(!helper.step(), "what is out rests on what was not evaluated");
     for batch in [&second, &third] {
         let void = evaluate(&mut worker, batch);
@@ -200,11 +204,11 @@ fn nothing_behind_a_lacking_thunk_is_evaluated_and_batches_that_were_out_come_ba
             (stopped.upto, 0, stopped.blocked.clone())
         );
     }
-    let mut done = Vec::<Done<Nobody>>::new();
-    worker.step(Work::Load(full_registry()), &mut done).expect("memory");
+    let mut done = Vec::<Done<()>>::new();
+    worker.run(Work::Load(full_registry()), &mut done).expect("memory");
     let again = [&newer, &increment(30, 3), &increment(40, 4), &increment(50, 5)];
     let again = Arc::new(batch(&again, at_ms(60)));
-    pipeline.push(Arc::clone(&again));
+    pipeline.hand_out(GroupId::ROOT, Arc::clone(&again), &[]);
     let evaluated = evaluate(&mut worker, &again);
     assert_eq!((evaluated.upto, evaluated.blocked.clone()), (at_ms(60), None));
     assert_eq!(output::<Increment>(&evaluated, 3), Ok(5));
@@ -223,7 +227,7 @@ fn helpers_come_for_a_record_that_takes_long_and_not_for_one_that_only_has_many_
         let (helper, pipeline) = (worker.helper(), worker.pipeline());
         evaluate(&mut worker, &Arc::new(batch(&[&put(1)], at_ms(1))));
         pipeline.note_effort(Duration::from_millis(3));
-        pipeline.push(Arc::new(batch(&[&put(2), &put(3)], at_ms(3))));
+        pipeline.hand_out(GroupId::ROOT, Arc::new(batch(&[&put(2), &put(3)], at_ms(3))), &[]);
         assert_eq!(helper.step(), is_helped, "{keys} keys");
     }
 }

@@ -17,7 +17,7 @@ use plimsoll::query::ReadMode;
 use plimsoll::role::ClientName;
 use plimsoll::runtime::{BuildStatus, HealingStatus};
 use plimsoll::runtime::{CodeStatus, Health, Latencies, ProcessStatus, Queue, ReplicaStatus, Stages};
-use plimsoll_engine::driver::GroupStatus;
+use plimsoll_engine::engine::GroupStatus;
 use plimsoll_engine::internal::handle::Handle;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder};

@@ -8,7 +8,7 @@ use plimsoll::runtime::{Distant, Health, QueryError, ReplicaStatus, SubmitError,
 use plimsoll::thunk::{RESERVED_PREFIX, Resolution};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::{Abort, Outcome, ThunkId};
-use plimsoll_engine::driver::GroupStatus;
+use plimsoll_engine::engine::GroupStatus;
 use plimsoll_engine::executor::{Known, Status};
 use plimsoll_engine::internal::reads::detail_of;
 use plimsoll_protocol::node::{Rest, Standing as State};

@@ -67,9 +67,9 @@ pub use setup::failure::OpenError;
 #[allow(deprecated, reason = "programs of the first release name them")]
 pub use renamed::{ChangeFailed, DryRunFailed, ReadFailed, ResolveFailed};
 
-pub use plimsoll_engine::driver::{
+pub use plimsoll_engine::engine::{
     CodeStatus, Distant, GroupStatus, Latencies, Queue, Queues, Refusals, ReplicaStatus, Stages,
 };
 #[doc(hidden)]
-pub use plimsoll_engine::driver::{GroupLoad, Health};
+pub use plimsoll_engine::engine::{GroupLoad, Health};
 pub use plimsoll_protocol::Trace;

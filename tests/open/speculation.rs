@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
-use plimsoll::id::NodeId;
+use plimsoll::id::{GroupId, NodeId};
 use plimsoll::prelude::*;
 use plimsoll::thunk::{Delete, Put, Registry, ThunkList};
 use plimsoll::time::Hlc;
 use plimsoll_engine::client;
-use plimsoll_engine::driver::{Policy, Worker};
+use plimsoll_engine::engine::{Policy, Worker};
 use plimsoll_engine::executor::Journal;
 use plimsoll_engine::replica::{MemoryState, Notes};
 use plimsoll_protocol::{Batch, Evaluated};
@@ -142,7 +142,7 @@ proptest! {
         for (place, expected) in expected.into_iter().enumerate() {
             let (ahead, count) = helps[place % helps.len()];
             while out < batches.len() && out <= place + ahead {
-                pipeline.push(Arc::clone(&batches[out]));
+                pipeline.hand_out(GroupId::ROOT, Arc::clone(&batches[out]), &[]);
                 out += 1;
             }
             (0..count).for_each(|_| _ = helper.step());
@@ -175,7 +175,9 @@ fn speculating_threads_come_to_what_one_thread_comes_to() {
             for helper in [(); 3].map(|()| worker.helper()) {
                 scope.spawn(move || helper.run());
             }
-            batches.iter().for_each(|batch| pipeline.push(Arc::clone(batch)));
+            batches
+                .iter()
+                .for_each(|batch| pipeline.hand_out(GroupId::ROOT, Arc::clone(batch), &[]));
             let found = Vec::from_iter(batches.iter().map(|batch| evaluate(&mut worker, batch)));
             pipeline.end();
             found
@@ -189,7 +191,7 @@ fn the_worker_evaluates_again_only_what_has_read_a_changed_key() {
     let records = [(10, 1), (11, 2), (12, 3), (13, 2)].map(|(ms, name)| record(ms, ms, &counted(name)));
     let batch = Arc::new(batch(&records.each_ref(), at_ms(20)));
     let mut worker = helped();
-    worker.pipeline().push(Arc::clone(&batch));
+    worker.pipeline().hand_out(GroupId::ROOT, Arc::clone(&batch), &[]);
     while worker.helper().step() {}
     assert_eq!(COUNTED.load(Ordering::Relaxed), 4);
     evaluate(&mut worker, &batch);
@@ -206,7 +208,7 @@ fn a_speculation_is_not_journaled() {
     let records = [10, 11].map(|ms| record(ms, ms, &take(0, false)));
     let batch = Arc::new(batch(&records.each_ref(), at_ms(20)));
     worker.pipeline().note_effort(COSTLY);
-    worker.pipeline().push(Arc::clone(&batch));
+    worker.pipeline().hand_out(GroupId::ROOT, Arc::clone(&batch), &[]);
     assert!(worker.helper().step() && worker.helper().step());
     let settled = evaluate(&mut worker, &batch)
         .settlements
@@ -238,7 +240,7 @@ fn beside_a_held_helper(
     ));
     let mut worker = helped();
     let (helper, pipeline) = (worker.helper(), worker.pipeline());
-    pipeline.push(Arc::clone(&batch));
+    pipeline.hand_out(GroupId::ROOT, Arc::clone(&batch), &[]);
     let evaluated = thread::scope(|scope| {
         scope.spawn(|| helper.step());
         until(|| GATES[gate].0.load(Ordering::Acquire));

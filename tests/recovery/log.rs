@@ -6,11 +6,11 @@ use plimsoll::id::{ClusterId, Epoch, GroupId, NodeId, StorageId, TransactionId};
 use plimsoll::thunk::{Put, Registry};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Record, ThunkId};
-use plimsoll_engine::driver::{Done, Policy, Report, Work, Worker};
+use plimsoll_engine::engine::{Done, Policy, Report, Worker};
 use plimsoll_engine::internal::healing::{self, Opening};
 use plimsoll_engine::internal::{Inspection, salvage};
 use plimsoll_engine::replica::{Identity, ReplicaLog, StateOptions};
-use plimsoll_protocol::{Batch, LogEntry, Recovered, SyncMark};
+use plimsoll_protocol::{Batch, LogEntry, Recovered};
 use plimsoll_store::StoreError;
 use plimsoll_store::disk::{Crash, Disk, SimulatedDisk};
 use plimsoll_store::segments::{SegmentLog, SegmentOptions};
@@ -89,16 +89,8 @@ fn replica() -> SimulatedDisk {
         upto: hlc(FLUSHED),
     });
     let mut done = Vec::<Done<()>>::new();
-    worker
-        .step(
-            Work::Evaluate {
-                batch,
-                behind: SyncMark(0),
-            },
-            &mut done,
-        )
-        .unwrap();
-    worker.follow_up(&mut done);
+    worker.run(crate::pipeline::evaluation_of(batch), &mut done).unwrap();
+    worker.run_deferred(&mut done);
     for done in done {
         if let Done::Report(Report::Flush { flush, .. }) = done {
             drop(flush.write());

@@ -11,10 +11,11 @@ use plimsoll::thunk::{Put, Registry};
 use plimsoll::time::Hlc;
 use plimsoll_core::groups::{GroupId, GroupMap, Layout, Rule};
 use plimsoll_core::transaction::{Record, Settlement, ThunkId};
+
+use crate::pipeline::{evaluate, evaluated_in, evaluation_of};
 use plimsoll_engine::client;
-use plimsoll_engine::driver::{Budget, Done, Policy, Report, Work, Worker};
+use plimsoll_engine::engine::{Budget, Done, Policy, Report, Task, Work, Worker};
 use plimsoll_engine::replica::{DiskState, Notes, ReplicaState, StateOptions};
-use plimsoll_protocol::host::Task;
 use plimsoll_protocol::{Batch, SyncMark};
 use plimsoll_store::disk::SimulatedDisk;
 
@@ -67,50 +68,40 @@ fn worker(disk: &SimulatedDisk, registry: Arc<Registry>) -> Worker<DiskState> {
 
 /// Evaluates a batch in one piece, and crashes before any flush.
 fn at_once(disk: &SimulatedDisk, batch: &Arc<Batch>) -> Vec<Settlement> {
-    let (batch, behind, mut done) = (Arc::clone(batch), SyncMark(0), Vec::<Done<()>>::new());
-    worker(disk, registry())
-        .step(Work::Evaluate { batch, behind }, &mut done)
-        .unwrap();
-    match done.pop() {
-        Some(Done::Report(Report::Evaluated(evaluated, _))) => evaluated.settlements,
-        other => panic!("{other:?}"),
-    }
+    evaluate(&mut worker(disk, registry()), batch).settlements
 }
 
 /// Grants credit at once, and ends a flush only when the worker has nothing else to do.
 fn answer_slowly(done: Done<()>, queue: &mut VecDeque<Work>) {
     match done {
         Done::Report(Report::Flush { flush, .. }) => queue.push_back(Work::EndFlush(flush.write())),
-        Done::Report(Report::Pressure(_)) => queue.push_front(Work::Groups {
-            tasks: Vec::new(),
-            behind: SyncMark(0),
-        }),
+        Done::Report(Report::Pressure(_)) => queue.push_front(Work::Resume),
         _ => {}
     }
 }
 
 /// Evaluates a batch on the slowest disk.
 fn in_slices(worker: Worker<DiskState>, batch: Arc<Batch>) -> Vec<Settlement> {
-    let (mut worker, behind) = (worker.within(Budget::new(BUDGET)), SyncMark(0));
-    let (mut queue, mut settled) = (VecDeque::from([Work::Evaluate { batch, behind }]), Vec::new());
+    let mut worker = worker.within(Budget::new(BUDGET));
+    let (mut queue, mut settled) = (VecDeque::from([evaluation_of(batch)]), Vec::new());
     while let Some(work) = queue.pop_front() {
         let mut done = Vec::<Done<()>>::new();
-        worker.step(work, &mut done).unwrap();
+        worker.run(work, &mut done).unwrap();
         let held = worker.state().executor().unflushed_bytes();
         assert!(held < BUDGET as u64 / 8, "{held} bytes wait for a flush");
-        worker.follow_up(&mut done);
+        worker.run_deferred(&mut done);
         for done in done {
-            match done {
-                Done::Report(Report::Evaluated(slice, _)) => {
+            match evaluated_in(&done) {
+                Some(slice) => {
                     assert!(
                         slice.settlements.len() * LARGE < BUDGET / 32,
                         "{} records",
                         slice.settlements.len()
                     );
                     assert!(slice.settlements.iter().all(|one| one.record.hlc <= slice.upto));
-                    settled.extend(slice.settlements);
+                    settled.extend_from_slice(&slice.settlements);
                 }
-                done => answer_slowly(done, &mut queue),
+                None => answer_slowly(done, &mut queue),
             }
         }
     }
@@ -130,13 +121,14 @@ fn a_replica_flushes_what_it_has_applied_while_a_record_waits_for_a_dead_group()
     );
     let (waiting, record) = &mut batch.records[30];
     Arc::make_mut(record).transaction.footprint.reads.push("other".into());
-    let (below, void) = (waiting.hlc.prev(), Vec::new());
+    let below = waiting.hlc.prev();
+    let (batch, void) = (Arc::new(batch), Vec::new());
     let (tasks, behind) = (vec![(GroupId::FIRST, Task::Evaluate { batch, void })], SyncMark(0));
-    let mut queue = VecDeque::from([Work::Groups { tasks, behind }, Work::Relieve]);
+    let mut queue = VecDeque::from([Work::Tasks { tasks, behind }, Work::Relieve]);
     while let Some(work) = queue.pop_front() {
         let mut done = Vec::<Done<()>>::new();
-        worker.step(work, &mut done).unwrap();
-        worker.follow_up(&mut done);
+        worker.run(work, &mut done).unwrap();
+        worker.run_deferred(&mut done);
         for done in done {
             if let Done::Report(Report::Flush { flush, .. }) = done {
                 queue.push_back(Work::EndFlush(flush.write()));
@@ -159,20 +151,20 @@ fn the_hot_rows_of_all_groups_together_take_little_of_a_large_budget() {
     let mut worker = worker.unwrap().within(Budget::new(8 << 30));
     let tasks = Vec::from(groups.map(|group| {
         let entries = vec![(key(group), Value::new(vec![7; LARGE]))];
-        let (batch, void) = (Arc::unwrap_or_clone(batch(&Put { entries }, RECORDS)), Vec::new());
+        let (batch, void) = (batch(&Put { entries }, RECORDS), Vec::new());
         (GroupId::new(group), Task::Evaluate { batch, void })
     }));
-    let (mut queue, mut most) = (VecDeque::from([Work::Groups { tasks, behind }]), 0);
+    let (mut queue, mut most) = (VecDeque::from([Work::Tasks { tasks, behind }]), 0);
     while let Some(work) = queue.pop_front() {
         let mut done = Vec::<Done<()>>::new();
-        worker.step(work, &mut done).unwrap();
+        worker.run(work, &mut done).unwrap();
         most = most.max(
             worker
                 .states()
                 .map(|(_, state)| state.executor().unflushed_bytes())
                 .sum::<u64>(),
         );
-        worker.follow_up(&mut done);
+        worker.run_deferred(&mut done);
         done.into_iter().for_each(|done| answer_slowly(done, &mut queue));
     }
     assert!((16 << 20..26 << 20).contains(&most), "{most} bytes wait for a flush");

@@ -10,13 +10,14 @@ use plimsoll::thunk::Registry;
 use plimsoll::time::Hlc;
 use plimsoll_core::transaction::{Outcome, Record, ThunkId};
 use plimsoll_engine::client;
-use plimsoll_engine::driver::{Done, Policy, Report, Work, Worker};
+use plimsoll_engine::engine::{Done, Policy, Report, Work, Worker};
 use plimsoll_engine::replica::{Deployed, DiskState, Identity, Notes, StateOptions};
-use plimsoll_protocol::{Batch, SyncMark};
+use plimsoll_protocol::Batch;
 use plimsoll_store::disk::{Crash, Disk, SimulatedDisk};
 
 use super::replica::{N1, OWN};
 use super::workload::START_MS;
+use crate::pipeline::{evaluated_in, evaluation_of};
 
 const TOTALS: Table<u64, u64> = Table::new("totals");
 const BATCHES: u64 = 14;
@@ -94,16 +95,17 @@ impl Life {
     /// Does the work. A flush that it begins is returned, and not written yet.
     fn step(&mut self, work: Work) -> Option<impl FnOnce() -> Work + use<>> {
         let (mut done, mut begun) = (Vec::<Done<()>>::new(), None);
-        self.worker.step(work, &mut done).expect("a sound disk");
-        self.worker.follow_up(&mut done);
+        self.worker.run(work, &mut done).expect("a sound disk");
+        self.worker.run_deferred(&mut done);
         for done in done {
-            match done {
-                Done::Report(Report::Evaluated(evaluated, _)) => {
-                    self.reported
-                        .extend(evaluated.settlements.into_iter().map(|one| (one.record, one.outcome)));
-                }
-                Done::Report(Report::Flush { flush, .. }) => begun = Some(move || Work::EndFlush(flush.write())),
-                _ => {}
+            if let Some(evaluated) = evaluated_in(&done) {
+                let outcomes = evaluated
+                    .settlements
+                    .iter()
+                    .map(|one| (one.record, one.outcome.clone()));
+                self.reported.extend(outcomes);
+            } else if let Done::Report(Report::Flush { flush, .. }) = done {
+                begun = Some(move || Work::EndFlush(flush.write()));
             }
         }
         begun
@@ -111,12 +113,9 @@ impl Life {
 
     /// Evaluates the log above the versions and closes. `watch` sees what was reported before each step.
     fn run(mut self, mut watch: impl FnMut(&Self)) -> BTreeMap<Timestamp, Outcome> {
-        let (flushed, behind) = (self.worker.evaluated(), SyncMark::default());
+        let flushed = self.worker.evaluated();
         let batches = (0..BATCHES).map(batch).filter(|batch| batch.upto > flushed);
-        for work in batches
-            .map(|batch| Work::Evaluate { batch, behind })
-            .chain([Work::Close])
-        {
+        for work in batches.map(evaluation_of).chain([Work::Close]) {
             watch(&self);
             let mut next = self.step(work);
             while let Some(flush) = next {

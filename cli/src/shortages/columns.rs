@@ -13,7 +13,7 @@ use plimsoll::id::{ClusterId, NodeId};
 use plimsoll::net::{Authority, Credentials};
 use plimsoll::prelude::*;
 use plimsoll::runtime::OpenError;
-use plimsoll_engine::driver::ReplicaStatus;
+use plimsoll_engine::engine::ReplicaStatus;
 use tokio::time::sleep;
 
 use super::rows::Shortage;

@@ -4,7 +4,6 @@
 //! one may change in any release, which is why those crates depend on the core's exact version.
 
 use crate::replica::Identity;
-use plimsoll_core::id::GroupId;
 use plimsoll_core::key::{Key, Value};
 use plimsoll_core::table::Definition;
 use plimsoll_core::table::catalog::TableState;
@@ -18,15 +17,12 @@ use plimsoll_store::disk::Disk;
 pub mod actions;
 pub mod builds;
 pub mod client;
-pub mod cold;
-pub mod engine;
 pub mod feeds;
 pub mod fields;
 pub mod figures;
 pub mod groups;
 pub mod handle;
 pub mod healing;
-pub mod pool;
 pub mod reads;
 pub mod rebuild;
 pub mod restores;
@@ -78,15 +74,6 @@ pub fn registry_at(registry: Registry, level: Level) -> Registry {
         true => registry.without_wrapper(),
         false => registry.without_levels_above(level),
     }
-}
-
-/// [`Worker::hold`](crate::driver::Worker::hold) in any group.
-pub fn hold<S: crate::replica::ReplicaState>(
-    worker: &crate::engine::Worker<S>,
-    group: GroupId,
-    batch: &plimsoll_core::handoff::Batch,
-) -> bool {
-    worker.hold_in(group, batch)
 }
 
 /// Whether a refusal says that the cluster is below level 4, or that the node runs an earlier

@@ -6,11 +6,10 @@
 #![allow(missing_docs, reason = "`tests/compat/surface.py` requires them of what users see")]
 
 pub mod client;
-mod compat;
-pub mod driver;
-mod engine;
+pub mod engine;
 pub mod executor;
 pub mod internal;
+mod legacy;
 pub mod replica;
 #[cfg(test)]
 mod testing;

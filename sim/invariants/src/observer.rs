@@ -1,7 +1,7 @@
 //! Lets a [`Watcher`] see the steps of the protocol inside an engine.
 
 use plimsoll_core::id::NodeId;
-use plimsoll_engine::driver::Observer;
+use plimsoll_engine::engine::Observer;
 use plimsoll_protocol::host::Seen;
 use plimsoll_protocol::node::Node;
 use plimsoll_protocol::{Effect, Input};

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use plimsoll_core::groups::GroupBug;
-use plimsoll_engine::driver::SpeculationBug;
+use plimsoll_engine::engine::SpeculationBug;
 use plimsoll_engine::internal::groups::{ChainBug, LateBug};
 use plimsoll_protocol::Bug;
 use serde::{Deserialize, Serialize};

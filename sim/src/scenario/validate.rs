@@ -4,7 +4,7 @@ mod deployment;
 mod groups;
 
 use plimsoll_core::groups::GroupBug;
-use plimsoll_engine::driver::SpeculationBug;
+use plimsoll_engine::engine::SpeculationBug;
 use plimsoll_engine::internal::groups::{ChainBug, LateBug};
 use plimsoll_protocol::{Bug, Placement};
 use plimsoll_workload::{Arrivals, Distribution, WorkloadKind};

@@ -1,7 +1,7 @@
 //! The receivers of a simulated node's answers.
 
 use plimsoll::id::TransactionId;
-use plimsoll_engine::driver;
+use plimsoll_engine::engine;
 use plimsoll_engine::executor::Changes;
 
 /// The receiver of an answer.
@@ -44,7 +44,7 @@ pub(super) enum Caller {
     Consumer(u64),
 }
 
-impl driver::Caller for Caller {
+impl engine::Caller for Caller {
     fn is_gone(&self) -> bool {
         false
     }

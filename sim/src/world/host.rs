@@ -30,9 +30,8 @@ use std::sync::Arc;
 
 use plimsoll::id::{GroupId, NodeId};
 use plimsoll::time::Hlc;
-use plimsoll_engine::driver::{Gate, Write};
+use plimsoll_engine::engine::{Call, Effect, Engine, Gate, Input, Write};
 use plimsoll_engine::internal::builds::carries_results;
-use plimsoll_engine::internal::engine::{Call, Effect, Engine, Input};
 use plimsoll_invariants::Violation;
 use plimsoll_protocol::config::{Membership, NodeConfig};
 use plimsoll_protocol::message::Message;

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use plimsoll_engine::internal::engine::{Input, Question, Work};
+use plimsoll_engine::engine::{Input, Question, Work};
 use plimsoll_protocol::SyncMark;
 use plimsoll_workload::random::{Seed, Stream};
 use plimsoll_workload::trial::Thread;

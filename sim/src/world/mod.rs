@@ -59,7 +59,7 @@ use plimsoll::time::Hlc;
 use plimsoll_core::thunk::{Level, Registry};
 use plimsoll_core::thunk::{Thunk as _, is_submitted_by_nodes};
 use plimsoll_core::transaction::Transaction;
-use plimsoll_engine::driver::Budget;
+use plimsoll_engine::engine::Budget;
 use plimsoll_engine::internal::feeds::Advance;
 use plimsoll_engine::internal::{Administer, MAINTENANCE_PREFIX};
 use plimsoll_protocol::LogEntry;

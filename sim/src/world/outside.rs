@@ -11,8 +11,7 @@ use plimsoll::time::Timestamp;
 use plimsoll_core::groups::Given;
 use plimsoll_core::thunk::Level;
 use plimsoll_core::transaction::Transaction;
-use plimsoll_engine::driver::Answer;
-use plimsoll_engine::driver::SpeculationBug;
+use plimsoll_engine::engine::{Answer, SpeculationBug};
 use plimsoll_engine::internal::reads::Testimony;
 use plimsoll_invariants::Watcher;
 use plimsoll_protocol::Bug;
@@ -40,7 +39,7 @@ use crate::queue::{Queue, Slab};
 use crate::scenario::{Layout, Planted, Scenario, Transport};
 use crate::topology::Topology;
 #[cfg(test)]
-use plimsoll_engine::internal::engine::Report;
+use plimsoll_engine::engine::Report;
 
 #[cfg(test)]
 pub(super) type Distort = Box<dyn Fn(usize, &mut plimsoll_protocol::Evaluated)>;

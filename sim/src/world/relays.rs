@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 
 use plimsoll::query::ReadMode;
 use plimsoll_core::transaction::Transaction;
-use plimsoll_engine::driver::Ticket;
-use plimsoll_engine::internal::engine::{Call, Relayed};
+use plimsoll_engine::engine::{Call, Relayed, Ticket};
 
 use super::caller::Caller;
 use super::event::Event;

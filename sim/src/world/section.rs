@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use plimsoll::id::GroupId;
 use plimsoll::thunk::Registry;
-use plimsoll_engine::driver::GroupStores;
+use plimsoll_engine::engine::GroupStores;
 use plimsoll_engine::replica::{DiskState, StateOptions};
 use plimsoll_store::StoreError;
 use plimsoll_store::disk::{Disk, File};

@@ -15,7 +15,7 @@ use std::rc::Rc;
 
 use plimsoll::id::{GroupId, NodeId};
 use plimsoll::time::Hlc;
-use plimsoll_engine::internal::engine::RESIGN_PATIENCE;
+use plimsoll_engine::engine::RESIGN_PATIENCE;
 use plimsoll_protocol::node::Standing;
 
 use super::excuses::Excuse;

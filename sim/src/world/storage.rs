@@ -17,9 +17,7 @@ use plimsoll::thunk::Registry;
 use plimsoll::time::Hlc;
 use plimsoll_core::codec::encode_plain;
 use plimsoll_core::groups::{GroupId, Layout};
-use plimsoll_engine::driver::{Budget, LogWriter, Policy, Reader, Synced, Worker, Write};
-use plimsoll_engine::internal::cold::refuse_descriptors;
-use plimsoll_engine::internal::engine::{Done, RunWorker, Task, Work};
+use plimsoll_engine::engine::{Budget, Done, LogWriter, Policy, Reader, Synced, Task, Work, Worker, Write};
 use plimsoll_engine::replica::{DiskState, StateOptions};
 use plimsoll_protocol::LogEntry;
 use plimsoll_protocol::config::NodeConfig;
@@ -355,7 +353,7 @@ impl Storage {
     /// The files, each with its length.
     pub(super) fn files(&self) -> Vec<(String, u64)> {
         // This is the world looking, and not the process that is short of descriptors.
-        refuse_descriptors(&self.disk, 0);
+        self.disk.refuse_descriptors(0);
         let sized = |name: String| Some((name.clone(), self.disk.open(&name).ok()?.len().ok()?));
         self.disk.names().into_iter().flatten().filter_map(sized).collect()
     }

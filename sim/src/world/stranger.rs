@@ -7,7 +7,7 @@
 use plimsoll::id::{NodeId, StorageId};
 use plimsoll_core::lattice::Row;
 use plimsoll_core::time::{Hlc, Now};
-use plimsoll_engine::internal::engine::Engine;
+use plimsoll_engine::engine::Engine;
 use plimsoll_protocol::SyncMark;
 use plimsoll_protocol::decree::Decree;
 use plimsoll_protocol::hello::{Hello, Reception, Run};

@@ -19,7 +19,7 @@ use plimsoll_core::key::{Key, Value};
 use plimsoll_core::query::PageEnd;
 use plimsoll_core::table::{Feed, FeedMark, RowError, TableKey};
 use plimsoll_core::time::{Hlc, Timestamp};
-use plimsoll_engine::driver::Page;
+use plimsoll_engine::engine::Page;
 use plimsoll_protocol::ReadMode;
 
 /// While nothing changes, the pause between two looks doubles from the first to the second.

@@ -23,9 +23,8 @@ use plimsoll_core::id::{Epoch, NodeId, TransactionId};
 use plimsoll_core::key::{Key, KeyRange, Value};
 use plimsoll_engine::client;
 use plimsoll_engine::client::failover::{Failure, Kind, Miss, Question, lacks_wrapper};
-use plimsoll_engine::driver::Answer;
+use plimsoll_engine::engine::{Answer, Call};
 use plimsoll_engine::executor::{self, Known, SnapshotError, Status};
-use plimsoll_engine::internal::engine::Call;
 use plimsoll_protocol::{Change, Refusal, Reply};
 
 use crate::runtime::time::wall;

@@ -16,8 +16,7 @@ use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::{Abort, Outcome, ThunkId, Transaction};
 use plimsoll_engine::client;
 use plimsoll_engine::client::failover::{Kind, lacks_wrapper};
-use plimsoll_engine::driver::{Answer, Tried};
-use plimsoll_engine::internal::engine::Call;
+use plimsoll_engine::engine::{Answer, Call, Tried};
 use plimsoll_protocol::ReadMode;
 
 /// What a transaction would have done at a snapshot. None of it was done.

@@ -9,9 +9,8 @@ use tokio::time::{sleep, timeout};
 use super::shared::Shared;
 use crate::runtime::mail::calls::Calls;
 use crate::runtime::remote::wire::{Request, Response, Written};
-use plimsoll_engine::driver::Answer;
+use plimsoll_engine::engine::{Answer, Call};
 use plimsoll_engine::executor::SnapshotError;
-use plimsoll_engine::internal::engine::Call;
 
 /// A replica answers about once a second, unless it is cut off or hangs.
 const PATIENCE: Duration = Duration::from_millis(3_500);

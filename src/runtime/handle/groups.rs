@@ -13,8 +13,7 @@ use super::shared::check_runtime;
 use plimsoll_core::groups::{Layout, Route, Rule};
 use plimsoll_core::id::{GroupId, NodeId};
 use plimsoll_core::transaction::Transaction;
-use plimsoll_engine::driver::{Answer, GroupLoad};
-use plimsoll_engine::internal::engine::Call;
+use plimsoll_engine::engine::{Answer, Call, GroupLoad};
 use plimsoll_protocol::{Change, ChangeError, Query, Refusal};
 
 /// How long further nodes are waited for once one has answered.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use plimsoll_core::thunk::ignored::Ignored;
+use plimsoll_engine::engine::LongRun;
 use plimsoll_engine::internal::figures::Figures;
 use plimsoll_engine::internal::handle::Handle;
-use plimsoll_engine::internal::pool::LongRun;
 
 use super::database::Plimsoll;
 use crate::runtime::remote::wire::{Request, Response};

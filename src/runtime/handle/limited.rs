@@ -11,7 +11,7 @@ use plimsoll_core::key::KeyRange;
 use plimsoll_core::role::Client;
 use plimsoll_core::transaction::{Settlement, Transaction};
 use plimsoll_engine::client::{self, NotSubmitted};
-use plimsoll_engine::driver::{Budget, Tried};
+use plimsoll_engine::engine::{Budget, Tried};
 use plimsoll_protocol::{Query, Refusal};
 
 impl Plimsoll {

@@ -26,7 +26,7 @@ use plimsoll_core::limits::LIVE_QUERIES_MAX;
 use plimsoll_core::thunk::QueryFn;
 use plimsoll_core::time::Timestamp;
 use plimsoll_core::transaction::Transaction;
-use plimsoll_engine::driver::Budget;
+use plimsoll_engine::engine::Budget;
 use plimsoll_protocol::{ReadMode, Refusal};
 
 /// The pause before a query runs again that could not run.

@@ -18,7 +18,7 @@ use plimsoll_core::key::Value;
 use plimsoll_core::thunk::QueryFn;
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::{Abort, Transaction};
-use plimsoll_engine::driver::LocalReader;
+use plimsoll_engine::engine::LocalReader;
 use plimsoll_protocol::{ReadMode, Refusal};
 
 /// The pause before a query runs again whose index is being built.

@@ -6,8 +6,8 @@ use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
 
+use plimsoll_engine::engine::{Answer, Call};
 use plimsoll_engine::internal::client::Probing;
-use plimsoll_engine::internal::engine::Call;
 use smallvec::SmallVec;
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep_until;
@@ -17,7 +17,6 @@ use crate::runtime::mail::calls::{Calls, NotTaken};
 use plimsoll_core::id::NodeId;
 use plimsoll_core::time::Monotonic;
 use plimsoll_engine::client::failover::{Failure, Miss, Next, Question, Race, SUSPECT_PATIENCE};
-use plimsoll_engine::driver::Answer;
 use plimsoll_protocol::{Query, Reply};
 
 /// A call listens for news of silent nodes only once it has waited this long. Most calls end
@@ -203,7 +202,7 @@ mod tests {
     use plimsoll_core::transaction::{Outcome, Settlement, ThunkId};
     use plimsoll_engine::client;
     use plimsoll_engine::client::failover::Kind;
-    use plimsoll_engine::driver::{HeldBytes, Page};
+    use plimsoll_engine::engine::{HeldBytes, Page};
     use plimsoll_protocol::ReadMode;
 
     /// A database of two replicas. The first one takes every transaction and never answers. Returns

@@ -1,7 +1,7 @@
 //! Reads. A result that is larger than one answer comes page by page, all at one snapshot.
 //!
 //! A replica of this process is read on the caller's thread, without a message, wherever that is
-//! possible: see [`LocalReader`](plimsoll_engine::driver::LocalReader).
+//! possible: see [`LocalReader`](plimsoll_engine::engine::LocalReader).
 
 use plimsoll_engine::internal::client::{Dated, PageCursor, PageRequest, Paged, PartialRead};
 use plimsoll_engine::internal::reads::first_expiry;
@@ -17,10 +17,8 @@ use plimsoll_core::limits::QUERY_PARTS_MAX;
 use plimsoll_core::query::PageEnd;
 use plimsoll_core::time::Hlc;
 use plimsoll_engine::client::failover::Kind;
-use plimsoll_engine::driver::{Answer, Page};
+use plimsoll_engine::engine::{Answer, Call, ColdRead, Page};
 use plimsoll_engine::executor;
-use plimsoll_engine::internal::cold::{self, ColdRead};
-use plimsoll_engine::internal::engine::Call;
 use plimsoll_protocol::{Query, ReadMode, Scan};
 
 impl Plimsoll {
@@ -121,7 +119,7 @@ impl Plimsoll {
         if query.parts() > 0 || mode != ReadMode::Strict {
             mode = self.local_mode(mode).await?;
         }
-        let page = match self.shared.read_here(|reader| cold::read_here(reader, mode, query)) {
+        let page = match self.shared.read_here(|reader| reader.read(mode, query)) {
             Some(Ok(page)) => page,
             Some(Err(read)) => Box::pin(read_cold(self, read, mode, query)).await?,
             // To copy this large future would be much of the cost of a read on this thread.
@@ -255,7 +253,7 @@ mod tests {
     use crate::runtime::mail::inbox::inbox;
     use plimsoll_core::id::NodeId;
     use plimsoll_core::thunk::Registry;
-    use plimsoll_engine::driver::HeldBytes;
+    use plimsoll_engine::engine::HeldBytes;
     use plimsoll_engine::executor::SnapshotError;
     use plimsoll_protocol::{Refusal, Reply};
 

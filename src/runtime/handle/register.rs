@@ -10,7 +10,7 @@ use crate::runtime::mail::inbox::Event;
 use plimsoll_core::id::NodeId;
 use plimsoll_core::thunk::{RegistryError, Thunk};
 use plimsoll_core::transaction::ThunkId;
-use plimsoll_engine::driver::ReplicaStatus;
+use plimsoll_engine::engine::ReplicaStatus;
 
 /// How often to look whether the replicas know of each other's code. A round of frames between them
 /// takes about as long.

@@ -13,9 +13,8 @@ use crate::runtime::process::ProcessStatus;
 use crate::runtime::remote::wire::{Answered, Request, Response};
 use plimsoll_core::id::NodeId;
 use plimsoll_core::time::Hlc;
-use plimsoll_engine::driver::{CodeStatus, Health, ReplicaStatus};
+use plimsoll_engine::engine::{Call, CodeStatus, Health, ReplicaStatus};
 use plimsoll_engine::internal::builds::Rollout;
-use plimsoll_engine::internal::engine::Call;
 use plimsoll_engine::internal::healing::HealingStatus;
 use plimsoll_protocol::Reply;
 

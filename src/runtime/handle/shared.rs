@@ -27,7 +27,7 @@ use plimsoll_core::groups::{GroupId, Layout};
 use plimsoll_core::id::NodeId;
 use plimsoll_core::time::{Hlc, Monotonic, Timestamp};
 use plimsoll_engine::client::failover::{Reach, Router};
-use plimsoll_engine::driver::{Budget, Gate, LocalReader};
+use plimsoll_engine::engine::{Budget, Gate, LocalReader};
 use plimsoll_protocol::{ReadMode, Refusal};
 
 /// A timer is set no further ahead than this, because an `Instant` can overflow.

@@ -11,8 +11,8 @@ use super::error::ChangeMembersError;
 use super::shared::check_runtime;
 use crate::runtime::mail::inbox::Event;
 use plimsoll_core::time::Timestamp;
+use plimsoll_engine::engine::{Call, RESIGN_PATIENCE};
 use plimsoll_engine::internal::actions::Worker;
-use plimsoll_engine::internal::engine::{Call, RESIGN_PATIENCE};
 use plimsoll_protocol::{Query, ReadMode};
 
 /// How long it waits before that for a replica that lags behind the others of this process.

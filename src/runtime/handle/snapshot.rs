@@ -18,7 +18,7 @@ use plimsoll_core::table::{Cursor, Indexing, Page, RowError, Table, TableKey};
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::Versioned;
 use plimsoll_engine::client::failover::PAUSE;
-use plimsoll_engine::driver::LocalReader;
+use plimsoll_engine::engine::LocalReader;
 use plimsoll_engine::executor::{Answer, Lease, SnapshotError};
 use plimsoll_protocol::{Query, ReadMode, Scan};
 

@@ -13,8 +13,7 @@ use super::shared::check_runtime;
 use crate::net::Address;
 use crate::runtime::mail::calls::{Calls, NotTaken};
 use plimsoll_core::id::{Epoch, NodeId, TransactionId};
-use plimsoll_engine::driver::{Answer, CodeStatus, Health, ReplicaStatus};
-use plimsoll_engine::internal::engine::Call;
+use plimsoll_engine::engine::{Answer, Call, CodeStatus, Health, ReplicaStatus};
 use plimsoll_protocol::{Refusal, Reply, Trace};
 
 /// The members of a database, and where nodes are.

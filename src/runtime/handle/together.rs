@@ -12,8 +12,7 @@ use futures_util::future::{BoxFuture, Shared};
 
 use crate::runtime::mail::calls::Calls;
 use plimsoll_core::time::Hlc;
-use plimsoll_engine::driver::Answer;
-use plimsoll_engine::internal::engine::Call;
+use plimsoll_engine::engine::{Answer, Call};
 use plimsoll_protocol::{Query, ReadMode};
 
 type Awaited<T> = Shared<BoxFuture<'static, T>>;
@@ -60,7 +59,7 @@ pub(super) async fn strict_snapshot(replica: Calls) -> Option<Hlc> {
 mod tests {
     use super::*;
     use plimsoll_core::id::NodeId;
-    use plimsoll_engine::driver::{Gate, HeldBytes, Page};
+    use plimsoll_engine::engine::{Gate, HeldBytes, Page};
     use plimsoll_engine::executor;
 
     #[tokio::test]

@@ -3,7 +3,7 @@
 //! A [`Watch`] asks, and a replica answers when there are changes. A replica sends only what was
 //! asked for, so neither side has to hold more than one answer. Evaluated changes are final and the
 //! same on every replica, so a watch may go on at any other replica. The watch holds only its
-//! place. The replica's half is in [`driver`](plimsoll_engine::driver), and the changes come from
+//! place. The replica's half is in the engine, and the changes come from
 //! [`executor`](plimsoll_engine::executor).
 
 use std::time::Duration;
@@ -20,9 +20,8 @@ use crate::runtime::mail::calls::{Calls, NotTaken};
 use plimsoll_core::key::{Key, KeyRange};
 use plimsoll_core::limits::{CHANGES_MAX, VERSION_RETENTION};
 use plimsoll_engine::client::failover::{PAUSE, is_passing, keep};
-use plimsoll_engine::driver::Answer;
+use plimsoll_engine::engine::{Answer, Call};
 use plimsoll_engine::executor::{Changes, ChangesQuery, KeyChange, Place, SnapshotError};
-use plimsoll_engine::internal::engine::Call;
 use plimsoll_protocol::{Query, ReadMode, Refusal, Reply, Scan};
 
 use plimsoll_core::time::{Hlc, Timestamp};

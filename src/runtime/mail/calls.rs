@@ -17,9 +17,10 @@ use plimsoll_core::thunk::ignored::Ignored;
 use plimsoll_core::time::Hlc;
 use plimsoll_core::time::Now;
 use plimsoll_core::transaction::Transaction;
-use plimsoll_engine::driver::{self, Answer, ClientShare, Gate, Intent, LocalReader, NotLetIn, Page, Ticket};
+use plimsoll_engine::engine::{
+    self, Answer, Call, ClientShare, Gate, Input, Intent, LocalReader, NotLetIn, Page, Ticket,
+};
 use plimsoll_engine::executor::Changes;
-use plimsoll_engine::internal::engine::{Call, Input};
 use plimsoll_engine::internal::healing::{self, HealingStatus};
 use plimsoll_engine::internal::reads::{Sieve, Testimony};
 use plimsoll_protocol::{Query, ReadMode, Refusal, Reply};
@@ -116,7 +117,7 @@ impl std::fmt::Debug for Caller {
     }
 }
 
-impl driver::Caller for Caller {
+impl engine::Caller for Caller {
     fn is_gone(&self) -> bool {
         match &self.waiter {
             Waiter::Task(task) => task.is_closed(),
@@ -246,7 +247,7 @@ impl Calls {
     /// Reads a page on this thread, without a call. Returns `None` where the replica must be asked,
     /// see [`LocalReader::read`].
     pub(crate) fn read_here(&self, mode: ReadMode, query: &Query) -> Option<Page> {
-        plimsoll_engine::internal::cold::read_here(self.reader.get()?, mode, query)?.ok()
+        self.reader.get()?.read(mode, query)?.ok()
     }
 
     /// Whether this is a replica of this process that serves, and has evaluated up to `bound`.

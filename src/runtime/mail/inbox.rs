@@ -13,8 +13,7 @@ use crate::runtime::time::ClusterClock;
 use plimsoll_core::id::NodeId;
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::ThunkId;
-use plimsoll_engine::driver::Gate;
-use plimsoll_engine::internal::engine::Call;
+use plimsoll_engine::engine::{Call, Gate};
 use plimsoll_engine::internal::reads::{Testimony, testimony};
 use plimsoll_protocol::message::Message;
 

@@ -3,9 +3,8 @@
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use plimsoll_engine::internal::cold::Waiter;
-use plimsoll_engine::internal::engine::Question;
-use plimsoll_engine::internal::pool::{LongRun, Pool, RunId, Turn};
+use plimsoll_engine::engine::{LongRun, Pool, Question, RunId, Turn};
+use plimsoll_store::hurry::Waiter;
 
 use super::calls::Caller;
 use crate::runtime::time::Clocks;

@@ -24,7 +24,7 @@ use plimsoll_core::groups::Layout;
 use plimsoll_core::id::{GroupId, NodeId};
 use plimsoll_core::table::{Definition, Feed};
 use plimsoll_core::thunk::{QueryFn, Registry, Thunk, ThunkList};
-use plimsoll_engine::driver::Gate;
+use plimsoll_engine::engine::Gate;
 use plimsoll_protocol::{Query, ReadMode};
 
 /// How often the nodes are asked where others are.

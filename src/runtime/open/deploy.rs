@@ -22,10 +22,9 @@ use plimsoll_core::quorum::majority;
 use plimsoll_core::thunk::Registry;
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::ThunkId;
-use plimsoll_engine::driver::Answer;
+use plimsoll_engine::engine::{Answer, Call};
 use plimsoll_engine::executor::{Journal, JournalCursor, WeakJournal};
 use plimsoll_engine::internal::builds::{Build, Program, Provenance, has_switched, last_leave};
-use plimsoll_engine::internal::engine::Call;
 use plimsoll_engine::replica::{Deployed, unjournalled};
 use plimsoll_store::disk::Disk;
 

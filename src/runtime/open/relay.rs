@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use plimsoll_engine::internal::engine::{Call, Input, Relayed};
+use plimsoll_engine::engine::{Call, Input, Relayed};
 
 use crate::net;
 use crate::runtime::mail::calls::{Origin, Relay};

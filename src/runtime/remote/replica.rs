@@ -22,8 +22,7 @@ use crate::net::{Address, ClientConnection, ConnectError, Endpoint, RequestError
 use plimsoll_core::codec::encode_plain;
 use plimsoll_core::id::NodeId;
 use plimsoll_core::limits::{FRAME_BYTES_MAX, REQUESTS_IN_TASK};
-use plimsoll_engine::driver::{Answer, HeldBytes, ReplicaStatus, Ticket};
-use plimsoll_engine::internal::engine::Call;
+use plimsoll_engine::engine::{Answer, Call, HeldBytes, ReplicaStatus, Ticket};
 use plimsoll_protocol::{Refusal, Reply};
 
 use crate::runtime::mail::calls::Caller;

@@ -19,13 +19,13 @@ use plimsoll_core::thunk::{Registry, Resolve};
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::{ThunkId, Transaction};
 use plimsoll_engine::client;
-use plimsoll_engine::driver::{Answer, CodeStatus, GroupLoad, Health, HeldBytes, Page, ReplicaStatus, Ticket, Tried};
+use plimsoll_engine::engine::{
+    Answer, Call, CodeStatus, GroupLoad, Health, HeldBytes, LongRun, Page, ReplicaStatus, Ticket, Tried,
+};
 use plimsoll_engine::executor::{Changes, ChangesQuery, JournalCursor, JournalPage, Known, SnapshotError, Status};
 use plimsoll_engine::internal::builds::{Build, Rollout};
-use plimsoll_engine::internal::engine::Call;
 use plimsoll_engine::internal::figures::Figures;
 use plimsoll_engine::internal::healing::HealingStatus;
-use plimsoll_engine::internal::pool::LongRun;
 use plimsoll_engine::internal::reads::{Poll, Testimony, remove_detail};
 use plimsoll_protocol::{Change, Query, ReadMode, Reply, Trace};
 

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use crate::net::{Address, Endpoint};
 use crate::runtime::remote::replica::Remote;
 use plimsoll_core::id::NodeId;
-use plimsoll_engine::driver::{Distant, ReplicaStatus};
+use plimsoll_engine::engine::{Distant, ReplicaStatus};
 use plimsoll_protocol::Placement;
 
 /// How long another node may take to report its status.

@@ -22,8 +22,7 @@ use crate::runtime::remote::wire::{Request, Response};
 use crate::runtime::threads::event_loop::EventLoop;
 use crate::runtime::time::wall;
 use plimsoll_core::id::NodeId;
-use plimsoll_engine::driver::Answer;
-use plimsoll_engine::internal::engine::Call;
+use plimsoll_engine::engine::{Answer, Call};
 
 /// How often a node tells each of the others where it is, and asks where others are.
 const TELL_EVERY: Duration = Duration::from_secs(4);

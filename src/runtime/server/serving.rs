@@ -11,9 +11,8 @@ use crate::runtime::time::Clocks;
 use plimsoll_core::id::NodeId;
 use plimsoll_core::key::Value;
 use plimsoll_core::time::Hlc;
-use plimsoll_engine::driver::{Answer, Budget};
+use plimsoll_engine::engine::{Answer, Budget, Call};
 use plimsoll_engine::executor::{Journal, JournalCursor, JournalPage, WeakJournal};
-use plimsoll_engine::internal::engine::Call;
 use plimsoll_engine::replica::Genesis;
 
 /// About how many bytes of journalled results go into one answer.

@@ -16,10 +16,9 @@ use plimsoll_core::key::Value;
 use plimsoll_core::thunk::Registry;
 use plimsoll_core::time::Timestamp;
 use plimsoll_core::transaction::{Content, Settlement, ThunkId};
-use plimsoll_engine::driver::{Answer, ClientShare, Intent, NotLetIn, Ticket};
+use plimsoll_engine::engine::{Answer, Call, ClientShare, Intent, NotLetIn, Ticket};
 use plimsoll_engine::executor::{Known, content_of};
 use plimsoll_engine::internal::builds::Called;
-use plimsoll_engine::internal::engine::Call;
 use plimsoll_protocol::Refusal;
 
 /// How long a transaction waits for admission. After that it is refused: so its caller knows that

@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use plimsoll_engine::internal::cold::{DiskClock, is_out_of_descriptors, patient};
+use plimsoll_store::disk::platform::is_out_of_descriptors;
+use plimsoll_store::patient::{DiskClock, patient};
 
 use crate::runtime::descriptors;
 use crate::runtime::time::Clocks;

@@ -11,13 +11,13 @@ use crate::runtime::descriptors;
 use plimsoll_core::groups::{GroupSet, Layout};
 use plimsoll_core::id::{GroupId, NodeId};
 use plimsoll_core::thunk::Registry;
-use plimsoll_engine::driver::GroupStores;
-use plimsoll_engine::internal::cold::is_out_of_descriptors;
+use plimsoll_engine::engine::GroupStores;
 use plimsoll_engine::internal::groups::resize_cache;
 use plimsoll_engine::replica::{DiskState, Partition, StateOptions};
 use plimsoll_protocol::Recovered;
 use plimsoll_store::StoreError;
 use plimsoll_store::disk::Disk;
+use plimsoll_store::disk::platform::is_out_of_descriptors;
 
 /// The open folders, by group.
 pub(crate) type GroupDisks = BTreeMap<GroupId, Arc<dyn Disk>>;

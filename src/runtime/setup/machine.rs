@@ -11,10 +11,10 @@ use super::executable::hash_file;
 use super::failure::OpenError;
 use super::library;
 use plimsoll_core::limits::MEMORY_BYTES_MIN;
-use plimsoll_engine::driver::Budget;
+use plimsoll_engine::engine::Budget;
 use plimsoll_engine::internal::builds;
-use plimsoll_engine::internal::cold::is_out_of_descriptors;
 use plimsoll_engine::replica::StateOptions;
+use plimsoll_store::disk::platform::is_out_of_descriptors;
 
 /// The budget where the machine does not report its memory.
 const UNKNOWN_BYTES: usize = 2 << 30;

@@ -4,8 +4,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use plimsoll_engine::internal::cold::{DiskJob, use_disk_threads};
-use plimsoll_engine::internal::engine::{Input, Question, RunReader};
+use plimsoll_engine::engine::{DiskJob, Input, Question, Reader, Worker, use_disk_threads};
 
 use super::event_loop::thread_of;
 use super::stack::{Purpose, StackPermit, check_address_space, evaluating};
@@ -13,7 +12,6 @@ use super::worker::{AskCold, Outlets, loud};
 use crate::blocking::Threads;
 use crate::runtime::mail::calls::Caller;
 use plimsoll_core::id::NodeId;
-use plimsoll_engine::driver::{Reader, Worker};
 use plimsoll_engine::replica::ReplicaState;
 
 /// About as many reads as a cloud disk serves at once.

@@ -12,8 +12,7 @@ use super::load::Load;
 use crate::runtime::mail::calls::Caller;
 use crate::runtime::time::{Clocks, Threads, processor_time};
 use plimsoll_core::time::Monotonic;
-use plimsoll_engine::driver::{Gate, LogWriter, MayBeFull, Synced, Write};
-use plimsoll_engine::internal::engine::Input;
+use plimsoll_engine::engine::{Gate, Input, LogWriter, MayBeFull, Synced, Write};
 use plimsoll_protocol::LogEntry;
 use plimsoll_store::Log;
 

@@ -4,16 +4,14 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use plimsoll_engine::internal::cold::tell_of_waits;
-use plimsoll_engine::internal::engine::{Input, Question, RunReader};
-use plimsoll_engine::internal::pool::Turn;
+use plimsoll_engine::engine::{Input, Question, Reader, Turn};
+use plimsoll_store::hurry::tell_of_waits;
 
 use super::event_loop::thread_of;
 use super::stack::{Purpose, StackPermit, evaluating};
 use super::worker::{Outlets, loud};
 use crate::runtime::mail::calls::Caller;
 use crate::runtime::mail::pool::{Job, Seat};
-use plimsoll_engine::driver::Reader;
 use plimsoll_engine::replica::ReplicaState;
 
 /// Starts a thread, which starts further ones as they are needed. Only those need a permit.

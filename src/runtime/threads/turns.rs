@@ -24,8 +24,7 @@ use crate::runtime::mail::pool::SharedPool;
 use crate::runtime::mail::transport::Transport;
 use crate::runtime::time::{Clocks, ClusterClock, idle_time};
 use plimsoll_core::time::{Hlc, Monotonic};
-use plimsoll_engine::driver::{Gate, Pipeline, Write};
-use plimsoll_engine::internal::engine::{Call, Effect, Engine, Input, Question, Work};
+use plimsoll_engine::engine::{Call, Effect, Engine, Gate, Input, Pipeline, Question, Work, Write};
 use plimsoll_engine::internal::reads::answer_at_once;
 use plimsoll_store::versions::Flush;
 

@@ -11,8 +11,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use crate::runtime::mail::calls::Caller;
 use crate::runtime::time::{Threads, processor_time};
 use plimsoll_core::id::NodeId;
-use plimsoll_engine::driver::{Dump, Reader, Worker};
-use plimsoll_engine::internal::engine::{Done, Input, Question, RunReader, RunWorker, Work};
+use plimsoll_engine::engine::{Done, Dump, Input, Question, Reader, Work, Worker};
 use plimsoll_engine::replica::ReplicaState;
 
 /// How many bytes of a dump go into the program's log if the replica has no folder.

@@ -140,7 +140,7 @@ pub struct Interest {
     ranges: Arc<RwLock<Ranges>>,
 }
 
-/// Picks the changes for one poll, see [`Caller::sift`](crate::driver::Caller::sift).
+/// Picks the changes for one poll, see [`Caller::sift`](crate::engine::Caller::sift).
 #[derive(Clone, Debug)]
 pub struct Sieve {
     ranges: Arc<RwLock<Ranges>>,

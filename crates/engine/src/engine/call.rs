@@ -1,6 +1,7 @@
 //! The calls that callers make to a replica, and their answers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::quota::gate::Ticket;
 use super::quota::ledger::HeldBytes;
@@ -18,6 +19,9 @@ use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::{Settlement, Transaction};
 use plimsoll_protocol::{Change, Query, ReadMode, Reply, Trace};
 
+/// How long a process that shuts down waits for the answer to [`Call::Resign`].
+pub const RESIGN_PATIENCE: Duration = Duration::from_secs(5);
+
 /// The handle that a shell keeps to answer a caller later: a channel, or a number.
 pub trait Caller {
     /// Whether the caller no longer waits for the answer. `false` if the shell cannot know.
@@ -30,26 +34,22 @@ pub trait Caller {
     }
 
     /// Removes the changes that this watch does not want. Returns whether to answer it now.
-    #[doc(hidden)]
     fn sift(&self, found: &mut Changes) -> bool {
         !found.changes.is_empty()
     }
 
     /// The groups whose changes [`sift`](Caller::sift) may keep; `None` for all of the watch's
     /// range.
-    #[doc(hidden)]
     fn sifted_groups(&self, _: &GroupMap) -> Option<GroupSet> {
         None
     }
 
     /// Whether the shell can pass this call on to a peer. One that was relayed here must not be.
-    #[doc(hidden)]
     fn may_be_relayed(&self) -> bool {
         false
     }
 
     /// Whether this read is an attempt at a quorum read, and so strict whatever its mode says.
-    #[doc(hidden)]
     fn is_testified(&self) -> bool {
         false
     }

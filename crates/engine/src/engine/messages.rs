@@ -405,7 +405,7 @@ pub enum Done<C> {
     Answer(C, Answer),
     /// Hand this to the reader, after all questions that wait for it.
     Ask(Question<C>),
-    /// This needs the disk: give it to a [twin](super::RunReader::twin) on a disk thread.
+    /// This needs the disk: give it to a [twin](super::Reader::twin) on a disk thread.
     Cold(Question<C>),
     /// Store this where an operator can find it.
     Dump(Dump),

@@ -2,7 +2,8 @@
 //! without threads or clocks.
 //!
 //! A shell, which is the runtime or the simulator, steps four machines and carries out their
-//! effects under the contract at the head of [`driver`](crate::driver):
+//! effects, with threads and files or with virtual time and faults. It decides nothing. In a real
+//! replica one thread owns each machine:
 //!
 //! ```text
 //!  frames, calls, time ──Input──▶ Engine ──Effect──▶ frames to peers, answers to callers
@@ -15,8 +16,27 @@
 //! ```
 //!
 //! The [`Engine`] only routes. Each of its parts owns its state and its handlers, and sees the rest
-//! of the process through a borrowed [`Context`](context::Context). The messages are private to the
-//! workspace, so a new feature gets a variant of its own.
+//! of the process through a borrowed `Context`. The worker and the reader share one state behind a
+//! lock. A [`LocalReader`] reads this state too, on the threads of callers in the same process.
+//!
+//! # The contract of a shell
+//!
+//! - Carry out the effects of the [`Engine`] in their order. Hand `Work` to the [`Worker`] in
+//!   order, `Ask` to the [`Reader`], and `Write` to the [`LogWriter`]. Between these machines there
+//!   is no order. `Try` holds questions that run thunks. A thunk that does not end would keep
+//!   others from reading, so a second reader should take them.
+//! - Call [`Engine::write_out`] when no more inputs are waiting, so that one sync covers the log
+//!   entries of all these inputs.
+//! - Hand calls that wait together to the engine as one [`Input::Calls`].
+//! - Call [`Worker::run_deferred`] after the results of [`Worker::run`] were passed on.
+//! - Call [`Engine::step`] with [`Input::Wake`] at or after [`Engine::wake_at`].
+//! - To shut a replica down, let it resign, and then [close](Engine::close) it.
+//! - Call [`Engine::end`] when the replica stops, before any caller learns of it.
+//! - A frame may be lost, repeated and reordered. An answer may be dropped together with its
+//!   caller.
+//!
+//! The contract does not cover durability: the machines themselves hold back what must wait for a
+//! sync.
 
 // What the machines share.
 mod call;
@@ -43,8 +63,10 @@ mod reads;
 mod repair;
 mod rollout;
 mod router;
+#[cfg(test)]
+mod tests;
 
-pub use call::{Answer, Call, Caller, Page, Tried};
+pub use call::{Answer, Call, Caller, Page, RESIGN_PATIENCE, Tried};
 pub use log::writer::{LogWriter, MayBeFull, Synced, Write};
 pub use messages::{
     Done, Dump, Effect, Input, Pressure, Prices, Question, ReaderRepair, Relayed, RepairReport, Report, Task, Work,
@@ -58,8 +80,8 @@ pub use quota::gate::{Gate, NotLetIn, Ticket};
 pub use quota::ledger::HeldBytes;
 pub use quota::pool::{LongRun, Owner, Pool, RunId, Turn};
 pub use quota::share::{ClientShare, Intent};
+pub use reader::Reader;
 pub use reader::local::{ColdRead, LocalReader};
-pub use reader::{Reader, RunReader};
 pub use rollout::builds::Rollout;
 pub use router::Engine;
 pub use shape::Shape;
@@ -79,4 +101,4 @@ pub use status::replica::{GroupLoad, GroupStatus, ReplicaStatus};
 pub use status::traces::Stages;
 pub use worker::helper::Helper;
 pub use worker::prefetch::use_disk_threads;
-pub use worker::{GroupStores, RunWorker, Worker};
+pub use worker::{GroupStores, Worker};

@@ -14,7 +14,7 @@ pub struct Policy {
     /// came after the last one.
     pub flush_after: Duration,
     /// The same after this much processor time of the worker, as far as the shell
-    /// [reports](crate::driver::Pipeline::note_effort) it. A restart takes that time once more.
+    /// [reports](crate::engine::Pipeline::note_effort) it. A restart takes that time once more.
     pub flush_effort: Duration,
 }
 

@@ -10,6 +10,6 @@ use plimsoll_protocol::config::Membership;
 pub enum Shape {
     /// Every member stores all keys.
     Whole(Membership),
-    /// There are groups. The worker needs [the same ones](crate::driver::Worker::with_groups).
+    /// There are groups. The worker needs [the same ones](crate::engine::Worker::with_groups).
     Groups(Arc<Layout>),
 }

@@ -1,7 +1,7 @@
 //! Leases: snapshots that stay readable for longer than versions are usually kept.
 //!
 //! A lease concerns one replica only. It delays the collection of old versions, on which no outcome
-//! depends. Tests: here, `tests/leases.rs`, and `src/compat/tests/permuted.rs`.
+//! depends. Tests: here, `tests/leases.rs`, and `src/engine/tests/permuted.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

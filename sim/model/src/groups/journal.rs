@@ -12,7 +12,7 @@ use plimsoll_core::id::{NodeId, TransactionId};
 use plimsoll_core::thunk::Registry;
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Abort, Outcome, Record, Settlement};
-use plimsoll_engine::driver::{Answer, Page};
+use plimsoll_engine::engine::{Answer, Page};
 use plimsoll_engine::executor::{SerialExecutor, SnapshotError};
 use plimsoll_engine::internal::groups::map_at;
 use plimsoll_protocol::{Batch, Query, ReadMode, Reply};

@@ -1,6 +1,6 @@
 //! One machine of a walk: its clocks, its disk, and the process that runs on it.
 //!
-//! Versions are in memory. A flush copies them to the disk as a checkpoint, and the driver is told
+//! Versions are in memory. A flush copies them to the disk as a checkpoint, and the engine is told
 //! the bound of that copy. So a restart evaluates again, and needs contributions again.
 
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use plimsoll_core::groups::{GroupId, Layout};
 use plimsoll_core::limits::SNAPSHOT_CHUNK_BYTES_MAX;
 use plimsoll_core::thunk::Registry;
 use plimsoll_core::time::{Hlc, Monotonic, Now, WallTime};
-use plimsoll_engine::driver::{Caller, Driver, Gate, Policy, Reader, Shape, Worker, Write};
+use plimsoll_engine::engine::{Caller, Engine, Gate, Policy, Reader, Shape, Worker, Write};
 use plimsoll_engine::executor::{Checkpoint, ChunkCursor};
 use plimsoll_engine::replica::{MemoryState, ReplicaLog, ReplicaState};
 use plimsoll_protocol::config::NodeConfig;
@@ -43,7 +43,7 @@ pub(super) struct Machine {
 
 /// What a crash destroys.
 pub(super) struct Process {
-    pub(super) driver: Driver<Client>,
+    pub(super) engine: Engine<Client>,
     pub(super) worker: Worker<MemoryState>,
     pub(super) reader: Reader<MemoryState, Client>,
     pub(super) gate: Arc<Gate>,
@@ -110,7 +110,7 @@ impl Machine {
         };
         self.config.seed += 1;
         let restart = (now_ms > 0).then_some(restart);
-        let mut driver = Driver::new(
+        let mut engine = Engine::new(
             self.config.clone(),
             Shape::Groups(Arc::clone(layout)),
             restart,
@@ -119,14 +119,14 @@ impl Machine {
         );
         if layout.seating().is_some() {
             // Late rules need it, and these nodes have no build with which they would raise it.
-            driver.assume_current_level();
+            engine.assume_current_level();
         }
-        driver.watch_over(&worker);
+        engine.watch_over(&worker);
         let reader = Reader::beside(&worker);
         (self.log, self.process) = (
             log,
             Some(Process {
-                driver,
+                engine,
                 worker,
                 reader,
                 gate,

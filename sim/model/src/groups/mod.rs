@@ -1,4 +1,4 @@
-//! Random walks through a cluster of groups, over the production driver and worker.
+//! Random walks through a cluster of groups, over the production engine and worker.
 //!
 //! A seed draws a layout, clocks, calls and faults. At the end everything heals, and the history is
 //! compared with a serial execution over one store. `docs/internals/verification.md#random-walks`

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use plimsoll_engine::driver::Answer;
+use plimsoll_engine::engine::Answer;
 use plimsoll_engine::executor::{KeyChange, Known, Place, SerialExecutor, SnapshotError};
 use plimsoll_protocol::Reply;
 use plimsoll_store::{History, MemoryVersions};

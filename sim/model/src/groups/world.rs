@@ -9,10 +9,10 @@ use plimsoll_core::groups::{GroupId, Layout, Rule};
 use plimsoll_core::id::{NodeId, TransactionId};
 use plimsoll_core::thunk::{Registry, Thunk};
 use plimsoll_core::transaction::Transaction;
-use plimsoll_engine::driver::{Answer, Call, Done, Effect, Input, Question, Report, Work, Write};
+use plimsoll_engine::engine::{Answer, Call, Done, Effect, Input, Question, Report, Task, Work, Write};
 use plimsoll_engine::executor::Checkpoint;
 use plimsoll_engine::internal::groups::after_decree;
-use plimsoll_protocol::host::{News, Task};
+use plimsoll_protocol::host::News;
 use plimsoll_protocol::message::Message;
 use plimsoll_protocol::node::Node;
 use plimsoll_protocol::{self as protocol, LogEntry, validation};
@@ -42,7 +42,7 @@ enum Event {
 /// A queue of a process. It keeps its order, however long each event waits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Lane {
-    Driver,
+    Engine,
     Disk,
     Worker,
     Reader,
@@ -161,7 +161,7 @@ impl World {
                 self.call(front, Request::probe(&self.registry, id))?;
             }
         }
-        let host = self.machine(front).running().driver.host();
+        let host = self.machine(front).running().engine.host();
         let is_refusing = host.is_some_and(|host| host.differing().next().is_some());
         let quarantined = Vec::from_iter(
             self.nodes()
@@ -270,6 +270,7 @@ impl World {
             Request::DryRun(transaction) => Call::DryRun {
                 mode: protocol::ReadMode::Strict,
                 transaction,
+                client: None,
             },
             Request::Changes(query) => Call::Changes(query),
             Request::Status(id) => Call::Status(id),
@@ -277,7 +278,11 @@ impl World {
             Request::Submit(transaction) => {
                 self.submitted.push(transaction.clone());
                 let ticket = process.gate.enter().expect("the gate has room for all calls of a walk");
-                Call::Submit { transaction, ticket }
+                Call::Submit {
+                    transaction,
+                    ticket,
+                    partition: None,
+                }
             }
         };
         self.serial += 1;
@@ -289,8 +294,8 @@ impl World {
         self.serial += 1;
         self.journal.on_call(self.serial, front, Request::Place(rule.clone()));
         let (now, client, mut effects) = (self.machines[&front].now(self.now), Client(self.serial), Vec::new());
-        let driver = &mut self.machine(front).running().driver;
-        driver.place(now, client, vec![rule], &mut effects);
+        let engine = &mut self.machine(front).running().engine;
+        engine.step(&mut (), now, Input::Call(client, Call::Place(vec![rule])), &mut effects);
         effects
             .into_iter()
             .try_for_each(|effect| self.carry_out(front, effect))?;
@@ -303,15 +308,15 @@ impl World {
 
     /// The nodes of all groups in all running processes.
     fn nodes(&self) -> impl Iterator<Item = (GroupId, &Node)> {
-        let drivers = self
+        let engines = self
             .machines
             .values()
-            .filter_map(|machine| Some(&machine.process.as_ref()?.driver));
-        drivers.flat_map(|driver| driver.nodes())
+            .filter_map(|machine| Some(&machine.process.as_ref()?.engine));
+        engines.flat_map(|engine| engine.nodes())
     }
 }
 
-/// The shell of the drivers.
+/// The shell of the engines.
 impl World {
     /// Begins a flush somewhere, and lets a tick pass.
     fn tick(&mut self, nodes: &[NodeId]) -> Checked {
@@ -379,11 +384,17 @@ impl World {
                 self.busy.retain(|(at, _), _| *at != node);
                 self.journal.open.retain(|_, (front, ..)| *front != node);
             }
-            Event::Frame(from, messages) => self.step(node, Input::Frame { from, messages })?,
+            Event::Frame(from, messages) => self.step(
+                node,
+                Input::Frame {
+                    from,
+                    frame: messages.into(),
+                },
+            )?,
             Event::Input(input) => self.step(node, input)?,
             Event::Write(write) => {
                 let input = machine.write(write).map_or(Input::Wake, Input::Persisted);
-                self.enqueue(node, Lane::Driver, Event::Input(input));
+                self.enqueue(node, Lane::Engine, Event::Input(input));
             }
             Event::Flush(group, checkpoint) => {
                 if checkpoint.bound() > machine.flushed(group) {
@@ -394,18 +405,19 @@ impl World {
             Event::Work(work) => machine
                 .running()
                 .worker
-                .step(work, &mut done)
+                .run(work, &mut done)
                 .expect("memory does not fail"),
             Event::Ask(question) => machine
                 .running()
                 .reader
-                .step(question, &mut done)
+                .run(question, &mut done)
                 .expect("memory does not fail"),
         }
         done.into_iter().try_for_each(|done| match done {
             Done::Report(report) => self.on_report(node, report),
             Done::Answer(client, answer) => self.carry_out(node, Effect::Answer(client, answer)),
             Done::Ask(question) => self.carry_out(node, Effect::Ask(question)),
+            Done::Cold(_) => unreachable!("no read waits for a disk"),
             Done::Dump(_) if !self.edited.is_empty() => Ok(()),
             Done::Dump(dump) => Check::Agreement.fail(format!("the digest of {node} differs: {}", dump.text)),
         })
@@ -414,16 +426,15 @@ impl World {
     /// Passes a report on, with the bounds that are really flushed.
     fn on_report(&mut self, node: NodeId, mut report: Report) -> Checked {
         let (mut batches, mut restored) = (Vec::new(), Vec::new());
-        match &mut report {
-            Report::Evaluated(evaluated, _) => batches.push((GroupId::ROOT, evaluated)),
-            Report::Restored(_) => restored.push(GroupId::ROOT),
-            Report::Groups(news) => news.iter_mut().for_each(|(group, news)| match news {
-                News::Node(protocol::Input::Evaluated(evaluated)) => batches.push((*group, evaluated)),
-                News::Node(protocol::Input::Restored { .. }) => restored.push(*group),
-                News::Forgotten(_) => self.journal.count("requests for deleted contributions"),
-                _ => {}
-            }),
-            _ => {}
+        if let Report::News { news, .. } = &mut report {
+            for (group, news) in news {
+                match news {
+                    News::Node(protocol::Input::Evaluated(evaluated)) => batches.push((*group, evaluated)),
+                    News::Node(protocol::Input::Restored { .. }) => restored.push(*group),
+                    News::Forgotten(_) => self.journal.count("requests for deleted contributions"),
+                    _ => {}
+                }
+            }
         }
         for (group, evaluated) in batches {
             evaluated.flushed = self.machines[&node].flushed(group).min(evaluated.upto);
@@ -440,7 +451,7 @@ impl World {
                 .expect("no batch has followed the snapshot");
             self.machine(node).versions.insert(group, checkpoint);
         }
-        self.enqueue(node, Lane::Driver, Event::Input(Input::Report(report)));
+        self.enqueue(node, Lane::Engine, Event::Input(Input::Report(report)));
         Ok(())
     }
 
@@ -450,9 +461,9 @@ impl World {
             return Ok(());
         };
         let mut effects = Vec::new();
-        let is_awaited = process.driver.is_in_step() && !matches!(input, Input::Wake);
-        process.driver.step(now, input, &mut effects);
-        let wake_at = process.driver.wake_at().0.div_ceil(pace_us);
+        let is_awaited = process.engine.is_in_step() && !matches!(input, Input::Wake);
+        process.engine.step(&mut (), now, input, &mut effects);
+        let wake_at = process.engine.wake_at().0.div_ceil(pace_us);
         // A late wake lets one step of the host take in many inputs.
         let late = if self.has_mishap() { TICK_MS } else { 0 };
         if !is_awaited {
@@ -469,13 +480,13 @@ impl World {
 
     fn write_out(&mut self, node: NodeId) -> Checked {
         let mut effects = Vec::new();
-        self.machine(node).running().driver.write_out(&mut effects);
+        self.machine(node).running().engine.write_out(&mut effects);
         effects.into_iter().try_for_each(|effect| self.carry_out(node, effect))
     }
 
     fn carry_out(&mut self, node: NodeId, effect: Effect<Client>) -> Checked {
         match effect {
-            Effect::Send { to, messages } => self.send((node, to), messages),
+            Effect::Send { to, frame } => self.send((node, to), frame.into()),
             Effect::Write(write) => {
                 if let Write::Entries { entries, .. } = &write {
                     for entry in entries {
@@ -487,9 +498,11 @@ impl World {
                 self.enqueue(node, Lane::Disk, Event::Write(write));
             }
             Effect::Work(work) => {
-                if let Work::Groups { tasks, .. } = &work {
+                if let Work::Tasks { tasks, .. } = &work {
                     tasks.iter().try_for_each(|(group, task)| match task {
-                        Task::Evaluate { batch, void } => self.journal.on_batch(*group, batch, void),
+                        Task::Evaluate { batch, void } if *group != GroupId::ROOT => {
+                            self.journal.on_batch(*group, batch, void)
+                        }
                         _ => Ok(()),
                     })?;
                 }
@@ -499,6 +512,9 @@ impl World {
             Effect::Answer(_, Answer::Resigned) => self.journal.count("resignations"),
             Effect::Answer(Client(call), answer) => self.journal.on_answer(call, answer)?,
             Effect::Halt(why) => Check::Assertion.fail(why)?,
+            // The clients of a walk choose their fronts without the map.
+            Effect::Remapped(_) => {}
+            Effect::Relay(..) => unreachable!("a walk does not allow relaying"),
             Effect::Flush(_) => unreachable!("versions in memory begin no flush"),
         }
         Ok(())

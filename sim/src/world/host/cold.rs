@@ -6,10 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, channel};
 
-use plimsoll_engine::internal::cold::{
-    DiskJob, make_cold, refuse_descriptors, spoil_next_read, starve, use_disk_threads,
-};
-use plimsoll_engine::internal::engine::{Question, RunReader};
+use plimsoll_engine::engine::{DiskJob, Question, use_disk_threads};
 
 use super::super::event::Event;
 use super::super::outside::Outside;
@@ -53,7 +50,7 @@ impl Host {
                 !is_refused && spawned.send(job).is_ok()
             });
             running.desk.disk_threads = Some(DiskThreads { jobs, limit, questions });
-            make_cold(self.storage.disk());
+            self.storage.disk().make_cold();
         }
     }
 
@@ -63,11 +60,13 @@ impl Host {
             return;
         };
         if random.chance(EVICTED) {
-            starve(&running.stores.worker, 2_048 << random.below(4));
+            running.stores.worker.starve(2_048 << random.below(4));
         }
         self.executor.work(self.storage.pauses.take() * PAUSE_NS);
         if random.chance(NO_DESCRIPTORS) {
-            refuse_descriptors(self.storage.disk(), 1 + random.below(REFUSALS_MAX) as u32);
+            self.storage
+                .disk()
+                .refuse_descriptors(1 + random.below(REFUSALS_MAX) as u32);
         }
         if let Some(DiskThreads { limit, .. }) = &running.desk.disk_threads {
             limit.is_reached.fetch_xor(random.chance(THREADS_CHANGE), Relaxed);
@@ -118,9 +117,9 @@ impl Host {
                 .groups()
                 .all(|group| outside.topology.nodes_of(group).len() > 1);
         self.executor.begin(time_us);
-        spoil_next_read(self.storage.disk(), is_spoilt);
+        self.storage.disk().spoil_next_read(is_spoilt);
         let read = running.stores.reader.run_cold(question, &mut running.desk.done);
-        let has_failed = !spoil_next_read(self.storage.disk(), false) && is_spoilt;
+        let has_failed = !self.storage.disk().spoil_next_read(false) && is_spoilt;
         *outside
             .faults
             .entry(if has_failed { "cold-read-failed" } else { "cold-read" })

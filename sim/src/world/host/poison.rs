@@ -1,7 +1,7 @@
 //! A transaction that ends the process which evaluates it, and what an operator does about it.
 
 use plimsoll_engine::client;
-use plimsoll_engine::internal::engine::{Call, Input, Work};
+use plimsoll_engine::engine::{Call, Input, Work};
 
 use plimsoll::Change;
 use plimsoll::id::TransactionId;

@@ -1,8 +1,7 @@
 //! Checks that a node which reports that it is ready answers strict reads.
 
 use plimsoll::query::{Query, ReadMode};
-use plimsoll_engine::driver::Answer;
-use plimsoll_engine::internal::engine::{Call, Input};
+use plimsoll_engine::engine::{Answer, Call, Input};
 use plimsoll_protocol::node::Standing;
 
 use super::super::outcome::Rule;

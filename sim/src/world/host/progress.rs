@@ -4,8 +4,8 @@ use plimsoll::id::GroupId;
 use plimsoll::key::Key;
 use plimsoll::time::Timestamp;
 use plimsoll_core::groups::Route;
+use plimsoll_engine::engine::Engine;
 use plimsoll_engine::internal::builds::{self, Build};
-use plimsoll_engine::internal::engine::Engine;
 use plimsoll_engine::internal::groups::map_at;
 use plimsoll_protocol::node::Standing;
 

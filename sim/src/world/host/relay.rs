@@ -2,8 +2,7 @@
 //! peers.
 
 use plimsoll::id::NodeId;
-use plimsoll_engine::driver::Answer;
-use plimsoll_engine::internal::engine::{Call, Input, Relayed};
+use plimsoll_engine::engine::{Answer, Call, Input, Relayed};
 use plimsoll_protocol::Reply;
 
 use super::super::caller::Caller;

@@ -5,7 +5,7 @@ use plimsoll::id::GroupId;
 use plimsoll::key::{Key, KeyRange};
 use plimsoll::time::Hlc;
 use plimsoll_core::transaction::{Abort, Outcome, Settlement, Versioned};
-use plimsoll_engine::internal::engine::{Engine, Report};
+use plimsoll_engine::engine::{Engine, Report};
 use plimsoll_engine::replica::{DiskState, ReplicaState};
 use plimsoll_protocol::host::News;
 use plimsoll_protocol::node::Counters;

@@ -5,8 +5,7 @@ use std::collections::VecDeque;
 
 use plimsoll::id::GroupId;
 use plimsoll::time::Hlc;
-use plimsoll_engine::driver::{Synced, Write};
-use plimsoll_engine::internal::engine::{Input, RunWorker, Work};
+use plimsoll_engine::engine::{Input, Synced, Work, Write};
 use plimsoll_engine::replica::ReplicaState;
 use plimsoll_protocol::{LogEntry, SyncMark};
 use plimsoll_store::StoreError;

@@ -8,7 +8,7 @@
 //! The scheduler charges every job before it takes effect. So the host's own two processors take
 //! no time on such a machine.
 
-use plimsoll_engine::internal::engine::{Input, Question, Work};
+use plimsoll_engine::engine::{Input, Question, Work};
 use plimsoll_protocol::SyncMark;
 use plimsoll_workload::trial::Thread;
 

@@ -26,9 +26,7 @@ impl Host {
                 let is_slow =
                     |(_, batch): &(_, &Batch)| content_of(&(self.place as u64, batch.upto)).is_multiple_of(HELD_UP);
                 let first = batches_in(&work).into_iter().next().filter(is_slow);
-                if !first
-                    .is_some_and(|(group, batch)| plimsoll_engine::internal::hold(&running.stores.worker, group, batch))
-                {
+                if !first.is_some_and(|(group, batch)| running.stores.worker.hold(group, batch)) {
                     return Some(Task::Work(work));
                 }
                 if let Some(bug) = outside.speculation_bug {

@@ -7,9 +7,8 @@ use plimsoll::key::Value;
 use plimsoll::thunk::Registry;
 use plimsoll::transaction::{Abort, Outcome, ThunkId};
 use plimsoll_engine::client;
-use plimsoll_engine::driver::{Answer, Page};
+use plimsoll_engine::engine::{Answer, Call, Input, Page};
 use plimsoll_engine::internal::client::{Chore, Upkeep};
-use plimsoll_engine::internal::engine::{Call, Input};
 use plimsoll_engine::internal::{Administer, OwnTable};
 
 use super::super::caller::Caller;

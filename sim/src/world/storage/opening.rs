@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use plimsoll_core::groups::{GroupId, GroupSet};
-use plimsoll_engine::driver::{LogWriter, Reader, Shape, Worker};
+use plimsoll_engine::engine::{LogWriter, Reader, Shape, Worker};
 use plimsoll_engine::replica::{DiskState, Identity, Repair, Seed};
 use plimsoll_protocol::config::Membership;
 use plimsoll_protocol::{LogEntry, Recovered};
 use plimsoll_store::StoreError;
 use plimsoll_store::disk;
+use plimsoll_store::patient::patient;
 
 use plimsoll::time::Hlc;
-use plimsoll_engine::internal::cold::patient;
 use plimsoll_engine::internal::healing::{self, Opening};
 use plimsoll_engine::internal::{Depth, Inspection, repair_versions};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use plimsoll_core::time::Monotonic;
-use plimsoll_engine::internal::cold::DiskClock;
+use plimsoll_store::patient::DiskClock;
 
 /// Counts pauses. No virtual time passes within a step, so the machine works them off afterwards.
 #[derive(Clone, Debug, Default)]

@@ -14,9 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, thread};
 
-use plimsoll_engine::internal::rebuild::{
-    Executable, Gathered, ReportsStages, Sources, Stage, check_divisible, gather, gather_by,
-};
+use plimsoll_engine::internal::rebuild::{Executable, Gathered, Sources, Stage, check_divisible, gather, gather_by};
 
 use super::first_format;
 use crate::runtime::handle::database::Plimsoll;
@@ -197,13 +195,14 @@ impl Plimsoll {
     }
 }
 
-impl ReportsStages for Rebuild {
-    fn reporting(self, report: fn(Stage)) -> Self {
+impl Rebuild {
+    /// Has `report` called whenever a rebuild with other groups reaches another stage. For the
+    /// command line.
+    #[doc(hidden)]
+    pub fn reporting(self, report: fn(Stage)) -> Self {
         Self { report, ..self }
     }
-}
 
-impl Rebuild {
     /// Registers a thunk beside the built-in ones. Thunks are needed only for transactions whose
     /// results are not on disk, which a clean shutdown does not leave.
     pub fn thunk<T: Thunk>(mut self) -> Self {

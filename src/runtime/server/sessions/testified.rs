@@ -12,7 +12,7 @@ use crate::runtime::mail::calls::Testifying;
 use crate::runtime::remote::allowed::check;
 use crate::runtime::remote::wire::{Answered, Request, Response, decode};
 use plimsoll_core::key::Value;
-use plimsoll_engine::driver::Answer;
+use plimsoll_engine::engine::Answer;
 
 /// How the result of such a read differs from that of any other.
 #[derive(Clone, Copy)]

@@ -54,14 +54,14 @@ impl MayBeFull for Infallible {
 #[derive(Debug)]
 pub enum Synced<E> {
     /// Everything up to this mark is durable: pass on
-    /// [`Input::Persisted`](crate::driver::Input::Persisted).
+    /// [`Input::Persisted`](crate::engine::Input::Persisted).
     Durable(SyncMark),
     /// There was nothing to make durable.
     Nothing,
     /// There is no room. Nothing is lost: pass on
-    /// [`Input::LogFull`](crate::driver::Input::LogFull), and sync again later. Once a sync
+    /// [`Input::LogFull`](crate::engine::Input::LogFull), and sync again later. Once a sync
     /// succeeds and there is no [shortage](LogWriter::shortage), pass on
-    /// [`Input::LogHasRoom`](crate::driver::Input::LogHasRoom).
+    /// [`Input::LogHasRoom`](crate::engine::Input::LogHasRoom).
     Full(E),
 }
 
@@ -143,13 +143,13 @@ where
     /// Why the log will have no room once its present space is used up. Everything that was written
     /// is durable, and the entries that the node needs to answer reads are still written. But the
     /// node must accept no more transactions: pass on
-    /// [`Input::LogFull`](crate::driver::Input::LogFull).
+    /// [`Input::LogFull`](crate::engine::Input::LogFull).
     pub fn shortage(&self) -> Option<&L::Error> {
         self.log.log().shortage()
     }
 
     /// Checks whether there is room again, and returns the result. If there is, pass on
-    /// [`Input::LogHasRoom`](crate::driver::Input::LogHasRoom).
+    /// [`Input::LogHasRoom`](crate::engine::Input::LogHasRoom).
     ///
     /// *Cost*: see [`Log::seek_room`]. Once a second is enough.
     ///

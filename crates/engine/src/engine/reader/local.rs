@@ -148,13 +148,10 @@ impl LocalReader {
     /// - The query is too large.
     /// - The state is being changed for longer than a moment.
     /// - The mode is [`ReadMode::Strict`] or [`ReadMode::Bounded`], which only the node can answer.
-    pub fn read(&self, mode: ReadMode, query: &Query) -> Option<Page> {
-        let at = self.snapshot(mode).filter(|_| query.parts() <= QUERY_PARTS_MAX)?;
-        self.state.upgrade()?.read_slice(at, query)
-    }
-
+    ///
+    /// It never waits for the disk, and returns a [`ColdRead`] instead.
     #[inline]
-    pub(crate) fn read_from_memory(&self, mode: ReadMode, query: &Query) -> Option<Result<Page, ColdRead>> {
+    pub fn read(&self, mode: ReadMode, query: &Query) -> Option<Result<Page, ColdRead>> {
         let at = self.snapshot(mode).filter(|_| query.parts() <= QUERY_PARTS_MAX)?;
         let state = self.state.upgrade()?;
         match from_memory_or_load(|| state.read_slice(at, query)) {

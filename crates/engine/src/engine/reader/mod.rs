@@ -74,86 +74,18 @@ impl<S: ReplicaState, C: Caller> Reader<S, C> {
         }
     }
 
-    fn read_disk(&mut self, read: DiskRead) -> RepairEvent {
-        match read {
-            DiskRead::Records {
-                to,
-                group,
-                fetch,
-                upto,
-                bytes_max,
-            } => {
-                let archive = self.shared.pipeline().damage.archive();
-                let piece = archive.and_then(|archive| archive.piece((group, &fetch), upto, bytes_max));
-                RepairEvent::RecordsRead(to, group, RepairMessage::Records(fetch, piece))
-            }
-            DiskRead::Scrub { restart } => {
-                let (bytes, is_complete) = self.scrub.step(&self.shared, restart);
-                RepairEvent::Scrubbed { bytes, is_complete }
-            }
-        }
+    /// Another reader of the same replica, for one more thread, which may wait for the disk.
+    #[must_use]
+    pub fn twin(&self) -> Self {
+        Self::of(self.node, Arc::clone(&self.shared), true)
     }
 
-    fn has_begun(&self) -> bool {
-        self.pages.are_begun() || self.inquiries.are_begun()
-    }
-
-    /// Converts the result of a watch.
-    fn pass_on(&self, course: Course<C>) -> Done<C> {
-        match course {
-            Course::Later(caller, search) => Done::Ask(Question::Changes { search, caller }),
-            Course::Answer(caller, after, changes) => {
-                let answer = watch_answer(self.shared.answers(), caller.share(), after, changes);
-                Done::Answer(caller, answer)
-            }
-        }
-    }
-
-    fn end_watching(&self) {
-        if !self.watches.is_any_waiting() {
-            self.shared.want_no_news();
-        }
-    }
-}
-
-/// How a shell steps a [`Reader`]. The type is released, so inherent methods would be promised.
-pub trait RunReader<C> {
     /// Answers one question, and adds the results to `done`.
     ///
     /// # Errors
     ///
     /// The store has failed. Stop the replica.
-    fn run(&mut self, question: Question<C>, done: &mut Vec<Done<C>>) -> Result<(), StoreError>;
-
-    /// Another reader of the same replica, for one more thread, which may wait for the disk.
-    #[must_use]
-    fn twin(&self) -> Self;
-
-    /// Answers a [cold](Done::Cold) question to its end, with a twin.
-    ///
-    /// # Errors
-    ///
-    /// The same as for [`run`](Self::run).
-    fn run_cold(&self, question: Question<C>, done: &mut Vec<Done<C>>) -> Result<(), StoreError>
-    where
-        Self: Sized,
-    {
-        let mut twin = self.twin();
-        twin.run(question, done)?;
-        while let Some(next) = done.iter().position(|one| matches!(one, Done::Ask(Question::GoOn))) {
-            done.remove(next);
-            twin.run(Question::GoOn, done)?;
-        }
-        Ok(())
-    }
-}
-
-impl<S: ReplicaState, C: Caller> RunReader<C> for Reader<S, C> {
-    fn twin(&self) -> Self {
-        Self::of(self.node, Arc::clone(&self.shared), true)
-    }
-
-    fn run(&mut self, question: Question<C>, done: &mut Vec<Done<C>>) -> Result<(), StoreError> {
+    pub fn run(&mut self, question: Question<C>, done: &mut Vec<Done<C>>) -> Result<(), StoreError> {
         let will_go_on = self.has_begun() && !matches!(question, Question::GoOn);
         match question {
             Question::Read { at, query, caller } => {
@@ -235,6 +167,62 @@ impl<S: ReplicaState, C: Caller> RunReader<C> for Reader<S, C> {
             done.push(Done::Report(Report::repair(RepairEvent::DamageFound)));
         }
         Ok(())
+    }
+
+    /// Answers a [cold](Done::Cold) question to its end, with a twin.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`run`](Self::run).
+    pub fn run_cold(&self, question: Question<C>, done: &mut Vec<Done<C>>) -> Result<(), StoreError> {
+        let mut twin = self.twin();
+        twin.run(question, done)?;
+        while let Some(next) = done.iter().position(|one| matches!(one, Done::Ask(Question::GoOn))) {
+            done.remove(next);
+            twin.run(Question::GoOn, done)?;
+        }
+        Ok(())
+    }
+
+    fn read_disk(&mut self, read: DiskRead) -> RepairEvent {
+        match read {
+            DiskRead::Records {
+                to,
+                group,
+                fetch,
+                upto,
+                bytes_max,
+            } => {
+                let archive = self.shared.pipeline().damage.archive();
+                let piece = archive.and_then(|archive| archive.piece((group, &fetch), upto, bytes_max));
+                RepairEvent::RecordsRead(to, group, RepairMessage::Records(fetch, piece))
+            }
+            DiskRead::Scrub { restart } => {
+                let (bytes, is_complete) = self.scrub.step(&self.shared, restart);
+                RepairEvent::Scrubbed { bytes, is_complete }
+            }
+        }
+    }
+
+    fn has_begun(&self) -> bool {
+        self.pages.are_begun() || self.inquiries.are_begun()
+    }
+
+    /// Converts the result of a watch.
+    fn pass_on(&self, course: Course<C>) -> Done<C> {
+        match course {
+            Course::Later(caller, search) => Done::Ask(Question::Changes { search, caller }),
+            Course::Answer(caller, after, changes) => {
+                let answer = watch_answer(self.shared.answers(), caller.share(), after, changes);
+                Done::Answer(caller, answer)
+            }
+        }
+    }
+
+    fn end_watching(&self) {
+        if !self.watches.is_any_waiting() {
+            self.shared.want_no_news();
+        }
     }
 }
 

@@ -258,7 +258,7 @@ impl Pipeline {
     }
 
     /// Adds a batch that the engine hands out, so that helpers see it while the worker is held up.
-    pub(crate) fn hand_out(&self, group: GroupId, batch: Arc<Batch>, void: &[Timestamp]) {
+    pub fn hand_out(&self, group: GroupId, batch: Arc<Batch>, void: &[Timestamp]) {
         let mut line = self.line();
         line.push(group, batch, void);
         line.lane(group).unclaimed += 1;

@@ -4,7 +4,7 @@
 //! The engine publishes the bound after the worker has written everything below it, and before any
 //! caller learns of these writes. So a reader that sees the bound finds everything below it. A
 //! caller that was told of a commit sees a bound that covers the commit. Tests: here, and in
-//! `compat/tests/permuted.rs`.
+//! `engine/tests/permuted.rs`.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

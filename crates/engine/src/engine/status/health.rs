@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use plimsoll_core::encoding::{Decode, Encode};
 use plimsoll_core::id::NodeId;
 
-/// The resources of a replica. Its [status](crate::driver::ReplicaStatus) says whether it can
+/// The resources of a replica. Its [status](crate::engine::ReplicaStatus) says whether it can
 /// serve.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[non_exhaustive]

@@ -22,7 +22,7 @@ use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Footprint, Versioned};
 use plimsoll_store::{History, Portion, Versions, hurry};
 
-/// Evaluates records beside a [worker](crate::driver::Worker). There may be several helpers.
+/// Evaluates records beside a [worker](crate::engine::Worker). There may be several helpers.
 #[derive(Debug)]
 pub struct Helper<S> {
     shared: Arc<Shared<S>>,

@@ -2,7 +2,7 @@
 //! flushed.
 //!
 //! It does one thing after the other, in the order in which the engine handed them out. Only the
-//! worker changes the state. The [`Reader`](crate::driver::Reader) reads the state at the same
+//! worker changes the state. The [`Reader`](crate::engine::Reader) reads the state at the same
 //! time, even while a thunk runs. The worker only begins a flush. The engine has it written once
 //! the log entries before it are durable, and evaluation continues meanwhile.
 
@@ -29,9 +29,10 @@ use super::quota::budget::Budget;
 use super::state::findings::{Applied, Findings};
 use super::state::pipeline::{Next, Pipeline};
 use super::state::shared::Shared;
-use crate::replica::{Notes, ReplicaState};
+use crate::replica::{DiskState, Notes, ReplicaState};
 use helper::Helper;
 use plimsoll_core::groups::GroupSet;
+use plimsoll_core::handoff::Batch;
 use plimsoll_core::id::{GroupId, NodeId};
 use plimsoll_core::maps::IntoMap;
 use plimsoll_core::thunk::{Agenda, Level};
@@ -52,7 +53,7 @@ pub struct Worker<S> {
     gauge: pressure::Gauge,
     pub(crate) findings: Arc<Findings>,
     applied: Applied,
-    /// What the last step has changed, for [`RunWorker::run_deferred`].
+    /// What the last step has changed, for [`Worker::run_deferred`].
     change: Option<Change>,
     /// Where groups are kept that move here, and those that are to be deleted.
     stores: Option<Box<dyn GroupStores<S>>>,
@@ -100,6 +101,69 @@ impl<S: ReplicaState> Worker<S> {
         };
         worker.on_replicas_changed();
         worker
+    }
+
+    /// Takes one step, and adds the results to `done`. Pass the results on, and then call
+    /// [`run_deferred`](Self::run_deferred).
+    ///
+    /// # Errors
+    ///
+    /// The store has failed. Stop the replica.
+    pub fn run<C>(&mut self, work: Work, done: &mut Vec<Done<C>>) -> Result<(), StoreError> {
+        match work {
+            Work::Tasks { tasks, behind } => tasks.into_iter().try_for_each(|task| self.take(task, behind, done))?,
+            Work::Resume => self.resume(),
+            Work::Repair(group, task) => {
+                self.resume();
+                done.push(Done::Report(self.heal(group, task.0)?));
+            }
+            Work::Load(registry) => {
+                for replica in self.replicas.values() {
+                    replica.shared.write().set_registry(Arc::clone(&registry));
+                }
+                self.shared.pipeline().load(registry);
+            }
+            Work::EndFlush(flushed) => self.end_flush(flushed)?,
+            Work::Relieve => self.relieve(),
+            Work::SyncJournal(awaited) => {
+                let is_synced = self.shared.pipeline().journal().sync();
+                done.extend(is_synced.then_some(Done::Report(Report::JournalSynced(awaited))));
+            }
+            Work::Close => self.flushes.close(&self.replicas),
+            Work::Agenda(time, groups) => done.push(Done::Report(Report::Agenda(self.agenda(time, &groups)))),
+            Work::Suspect { group, between } => {
+                let suspects = self.replicas.get(&group).map(|one| one.recent.thunks_between(between));
+                *self.findings.suspects() = suspects.unwrap_or_default();
+            }
+        }
+        self.mend();
+        self.evaluate()?;
+        self.report(done)?;
+        done.extend(self.report_conditions().map(Done::Report));
+        Ok(())
+    }
+
+    /// Does the work that can wait until the engine knows of the last step. It begins a flush if
+    /// one is due, and lets the reader check its watches.
+    pub fn run_deferred<C>(&mut self, done: &mut Vec<Done<C>>) {
+        let change = self.change.take();
+        if self.flushes.is_closing {
+            return done.extend(self.close_next().map(Done::Report));
+        }
+        // The engine has the results by now, so the other members sync theirs at the same time.
+        if !self.applied.held.is_empty() && self.shared.pipeline().journal().keep(&self.applied.held) {
+            done.push(Done::Report(Report::Applied));
+        }
+        let Some(change) = change else { return };
+        let is_urgent = self.measure() && !self.flushes.was_full;
+        if let Some(flush) = self.begin_flush(is_urgent, change == Change::Evaluated) {
+            self.measure();
+            done.push(Done::Report(flush));
+        }
+        done.extend(self.report_pressure().map(Done::Report));
+        if change != Change::Flushes && self.shared.has_news() {
+            done.push(Done::Ask(Question::Changed));
+        }
     }
 
     /// Brings what belongs to the whole process into line with a replica that has begun or ended.
@@ -316,8 +380,10 @@ impl<S: ReplicaState> Worker<S> {
         all
     }
 
-    /// [`Worker::hold`] in any group.
-    pub(crate) fn hold_in(&self, group: GroupId, batch: &plimsoll_core::handoff::Batch) -> bool {
+    /// Simulates that the first record of a batch takes long: the worker is at this record until it
+    /// gets the batch. Returns `false` if the record is not to be evaluated, or if a helper
+    /// evaluates or has evaluated it. For simulators.
+    pub fn hold(&self, group: GroupId, batch: &Batch) -> bool {
         let pipeline = self.shared.pipeline();
         let may_begin = !self.credit.is_spent() && pipeline.notes().deadly().next().is_none();
         let replica = self.replicas.get(&group).filter(|one| may_begin && one.is_idle());
@@ -340,74 +406,14 @@ impl<S: ReplicaState> Worker<S> {
     }
 }
 
-/// How a shell steps a [`Worker`]. The type is released, so inherent methods would be promised.
-pub trait RunWorker {
-    /// Takes one step, and adds the results to `done`. Pass the results on, and then call
-    /// [`run_deferred`](Self::run_deferred).
-    ///
-    /// # Errors
-    ///
-    /// The store has failed. Stop the replica.
-    fn run<C>(&mut self, work: Work, done: &mut Vec<Done<C>>) -> Result<(), StoreError>;
-
-    /// Does the work that can wait until the engine knows of the last step. It begins a flush if
-    /// one is due, and lets the reader check its watches.
-    fn run_deferred<C>(&mut self, done: &mut Vec<Done<C>>);
-}
-
-impl<S: ReplicaState> RunWorker for Worker<S> {
-    fn run<C>(&mut self, work: Work, done: &mut Vec<Done<C>>) -> Result<(), StoreError> {
-        match work {
-            Work::Tasks { tasks, behind } => tasks.into_iter().try_for_each(|task| self.take(task, behind, done))?,
-            Work::Resume => self.resume(),
-            Work::Repair(group, task) => {
-                self.resume();
-                done.push(Done::Report(self.heal(group, task.0)?));
-            }
-            Work::Load(registry) => {
-                for replica in self.replicas.values() {
-                    replica.shared.write().set_registry(Arc::clone(&registry));
-                }
-                self.shared.pipeline().load(registry);
-            }
-            Work::EndFlush(flushed) => self.end_flush(flushed)?,
-            Work::Relieve => self.relieve(),
-            Work::SyncJournal(awaited) => {
-                let is_synced = self.shared.pipeline().journal().sync();
-                done.extend(is_synced.then_some(Done::Report(Report::JournalSynced(awaited))));
-            }
-            Work::Close => self.flushes.close(&self.replicas),
-            Work::Agenda(time, groups) => done.push(Done::Report(Report::Agenda(self.agenda(time, &groups)))),
-            Work::Suspect { group, between } => {
-                let suspects = self.replicas.get(&group).map(|one| one.recent.thunks_between(between));
-                *self.findings.suspects() = suspects.unwrap_or_default();
-            }
-        }
-        self.mend();
-        self.evaluate()?;
-        self.report(done)?;
-        done.extend(self.report_conditions().map(Done::Report));
-        Ok(())
-    }
-
-    fn run_deferred<C>(&mut self, done: &mut Vec<Done<C>>) {
-        let change = self.change.take();
-        if self.flushes.is_closing {
-            return done.extend(self.close_next().map(Done::Report));
-        }
-        // The engine has the results by now, so the other members sync theirs at the same time.
-        if !self.applied.held.is_empty() && self.shared.pipeline().journal().keep(&self.applied.held) {
-            done.push(Done::Report(Report::Applied));
-        }
-        let Some(change) = change else { return };
-        let is_urgent = self.measure() && !self.flushes.was_full;
-        if let Some(flush) = self.begin_flush(is_urgent, change == Change::Evaluated) {
-            self.measure();
-            done.push(Done::Report(flush));
-        }
-        done.extend(self.report_pressure().map(Done::Report));
-        if change != Change::Flushes && self.shared.has_news() {
-            done.push(Done::Ask(Question::Changed));
+impl Worker<DiskState> {
+    /// Empties the caches of the stores, and gives their new files about so many bytes. For
+    /// simulators.
+    pub fn starve(&self, file_bytes: u64) {
+        for replica in self.replicas.values() {
+            let mut state = replica.shared.write();
+            state.versions().use_tiny_files(file_bytes);
+            state.versions_mut().evict();
         }
     }
 }

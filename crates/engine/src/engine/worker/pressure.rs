@@ -44,8 +44,8 @@ impl Gauge {
 }
 
 impl<S: ReplicaState> Worker<S> {
-    /// Keeps the worker, and the readers beside it, within this budget. The driver that
-    /// [watches over](crate::driver::Driver::watch_over) it from now on does the same.
+    /// Keeps the worker, and the readers beside it, within this budget. The engine that
+    /// [watches over](crate::engine::Engine::watch_over) it from now on does the same.
     #[must_use]
     pub fn within(mut self, budget: Budget) -> Self {
         self.gauge.budget = budget;

@@ -14,7 +14,7 @@ mod states;
 
 use std::sync::Arc;
 
-pub use divide::{Division, ReportsStages, Stage, check_divisible, divide};
+pub use divide::{Division, Stage, check_divisible, divide};
 use plimsoll_core::id::GroupId;
 use plimsoll_core::thunk::{Effects, Registry, View};
 use plimsoll_core::time::Timestamp;

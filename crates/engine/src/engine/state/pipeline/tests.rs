@@ -20,7 +20,7 @@ fn what_the_worker_evaluates_while_it_waits_for_a_helper_is_told_as_its_record()
     let pipeline = Pipeline::new(Arc::clone(&registry), Notes::default());
     let (records, upto) = (vec![record(1), record(2)], at(9).hlc);
     let batch = Arc::new(Batch { records, upto });
-    pipeline.push(Arc::clone(&batch));
+    pipeline.hand_out(GroupId::ROOT, Arc::clone(&batch), &[]);
 
     pipeline.hold_up(true);
     let of_helper = pipeline.take(false).expect("the first record");

@@ -48,13 +48,6 @@ pub enum Stage {
     },
 }
 
-/// Lets the command line show how far a rebuild has come.
-pub trait ReportsStages {
-    /// Has `report` called whenever a rebuild with other groups reaches another stage.
-    #[must_use]
-    fn reporting(self, report: fn(Stage)) -> Self;
-}
-
 /// The groups that a rebuild is to have, and where their versions go.
 pub struct Division<'a> {
     /// The new map. With one group, the database has none.

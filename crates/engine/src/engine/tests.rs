@@ -1,5 +1,4 @@
-//! Tests of all machines together, through their released interface. A shell without threads runs
-//! one replica, one step at a time.
+//! Tests of all machines together. A shell without threads runs one replica, one step at a time.
 
 #[cfg(plimsoll_loom)]
 mod permuted;
@@ -7,8 +6,8 @@ mod permuted;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::*;
 use crate::client;
-use crate::driver::*;
 use crate::executor::ChangesQuery;
 use crate::replica::{DiskState, MemoryState, ReplicaLog, ReplicaState, StateOptions};
 use plimsoll_core::id::{ClusterId, Epoch, NodeId, StorageId, TransactionId};
@@ -16,7 +15,7 @@ use plimsoll_core::key::{Key, KeyRange};
 use plimsoll_core::limits::QUERY_PARTS_MAX;
 use plimsoll_core::thunk::{Delete, Get, Put, Registry};
 use plimsoll_core::time::{Hlc, Monotonic, Now, Timestamp, WallTime};
-use plimsoll_core::transaction::ThunkId;
+use plimsoll_core::transaction::{ThunkId, Transaction};
 use plimsoll_protocol::config::{Membership, NodeConfig, Profile, Start};
 use plimsoll_protocol::{LogEntry, Query, ReadMode, Refusal, Reply, SyncMark};
 use plimsoll_store::MemoryLog;
@@ -32,14 +31,14 @@ impl Caller for u32 {
 
 /// A cluster of one replica. Its log becomes durable only when a test says so.
 struct Replica<S> {
-    driver: Driver<u32>,
+    engine: Engine<u32>,
     worker: Worker<S>,
     reader: Reader<S, u32>,
     log: LogWriter<MemoryLog<LogEntry>>,
     gate: Arc<Gate>,
     registry: Arc<Registry>,
     now_ms: u64,
-    /// What the driver has handed to the log.
+    /// What the engine has handed to the log.
     writes: Vec<Write>,
     /// The newest mark of these writes.
     written: SyncMark,
@@ -65,7 +64,7 @@ impl<S: ReplicaState> Replica<S> {
         let registry = Arc::new(Registry::with_builtins());
         let worker = Worker::new(id, state, policy);
         let mut replica = Self {
-            driver: Driver::new(config, Shape::Whole(membership), None, policy, Arc::clone(&gate)),
+            engine: Engine::new(config, Shape::Whole(membership), None, policy, Arc::clone(&gate)),
             reader: Reader::beside(&worker),
             worker,
             log: LogWriter::new(log),
@@ -78,7 +77,7 @@ impl<S: ReplicaState> Replica<S> {
             answers: Vec::new(),
             halted: None,
         };
-        replica.driver.watch_over(&replica.worker);
+        replica.engine.watch_over(&replica.worker);
         replica.step([Input::Load(registry)]);
         // This makes the ceiling of its clock durable.
         replica.sync();
@@ -89,9 +88,9 @@ impl<S: ReplicaState> Replica<S> {
     fn step(&mut self, inputs: impl IntoIterator<Item = Input<u32>>) {
         let (mut effects, written) = (Vec::new(), self.written);
         for input in inputs {
-            self.driver.step(self.now(), input, &mut effects);
+            self.engine.step(&mut (), self.now(), input, &mut effects);
         }
-        self.driver.write_out(&mut effects);
+        self.engine.write_out(&mut effects);
         let mut reports = Vec::new();
         for effect in effects {
             match effect {
@@ -103,20 +102,21 @@ impl<S: ReplicaState> Replica<S> {
                     self.writes.push(write);
                 }
                 Effect::Work(work) => {
-                    if let Work::Evaluate { behind, .. } = &work {
+                    if let Work::Tasks { behind, .. } = &work {
                         assert!(
                             *behind >= written,
                             "versions would be flushed before the log behind them"
                         );
                     }
                     let mut done = Vec::new();
-                    self.worker.step(work, &mut done).unwrap();
-                    self.worker.follow_up(&mut done);
+                    self.worker.run(work, &mut done).unwrap();
+                    self.worker.run_deferred(&mut done);
                     reports.extend(self.pass_on(done));
                 }
                 Effect::Ask(question) | Effect::Try(question) => reports.extend(self.ask(question)),
                 Effect::Flush(flush) => self.flushes.push(flush),
                 Effect::Answer(caller, answer) => self.answers.push((caller, answer)),
+                Effect::Relay(..) | Effect::Remapped(_) => panic!("{effect:?} without peers or groups"),
                 Effect::Halt(why) => self.halted = Some(why),
             }
         }
@@ -127,7 +127,7 @@ impl<S: ReplicaState> Replica<S> {
 
     fn ask(&mut self, question: Question<u32>) -> Vec<Input<u32>> {
         let mut done = Vec::new();
-        self.reader.step(question, &mut done).unwrap();
+        self.reader.run(question, &mut done).unwrap();
         self.pass_on(done)
     }
 
@@ -138,7 +138,7 @@ impl<S: ReplicaState> Replica<S> {
                 Done::Report(report) => reports.push(Input::Report(report)),
                 Done::Answer(caller, answer) => self.answers.push((caller, answer)),
                 Done::Ask(question) => reports.extend(self.ask(question)),
-                Done::Dump(dump) => panic!("{dump:?}"),
+                Done::Cold(_) | Done::Dump(_) => panic!("{done:?}"),
             }
         }
         reports
@@ -160,11 +160,11 @@ impl<S: ReplicaState> Replica<S> {
         }
     }
 
-    /// Lets time pass, and wakes the driver whenever it asks for it.
+    /// Lets time pass, and wakes the engine whenever it asks for it.
     fn pass(&mut self, ms: u64) {
         let end = self.now_ms + ms;
-        while self.driver.wake_at().0 <= end * 1_000 {
-            self.now_ms = self.driver.wake_at().0.div_ceil(1_000).max(self.now_ms);
+        while self.engine.wake_at().0 <= end * 1_000 {
+            self.now_ms = self.engine.wake_at().0.div_ceil(1_000).max(self.now_ms);
             self.step([Input::Wake]);
             self.sync();
         }
@@ -184,7 +184,15 @@ impl<S: ReplicaState> Replica<S> {
         let id = TransactionId::from_parts(START_MS + self.now_ms, [caller as u8; 10]);
         let transaction = client::admit(&self.registry, id, ThunkId::of::<Put>(), arguments).unwrap();
         let ticket = self.gate.enter().unwrap();
-        Input::Call(caller, Call::Submit { transaction, ticket })
+        Input::Call(caller, submission(transaction, ticket))
+    }
+}
+
+fn submission(transaction: Transaction, ticket: Ticket) -> Call {
+    Call::Submit {
+        transaction,
+        ticket,
+        partition: None,
     }
 }
 
@@ -205,7 +213,7 @@ fn what_evaluation_has_cost_is_charged_to_the_client_and_to_nobody_else() {
         let transaction = client::admit(&replica.registry, id, thunk, arguments).unwrap();
         let enter = |replica: &Replica<_>| replica.gate.enter_as(&share, &intent, replica.now());
         let ticket = enter(&replica).unwrap();
-        replica.step([Input::Call(caller, Call::Submit { transaction, ticket })]);
+        replica.step([Input::Call(caller, submission(transaction, ticket))]);
         replica.pass(100);
         assert!(matches!(replica.answers.last(), Some((last, Answer::Settled(..))) if *last == caller));
         let next = enter(&replica).unwrap();
@@ -235,7 +243,7 @@ fn transactions_that_come_together_share_a_sync_and_are_answered_behind_it() {
     let settled: Vec<_> = replica.answers.iter().map(settled).collect();
     assert_eq!(settled, [(1, true), (2, true)]);
     assert!(replica.gate.has_room(), "their places are free");
-    assert_eq!((replica.driver.calls_open(), replica.halted), (0, None));
+    assert_eq!((replica.engine.calls_open(), replica.halted), (0, None));
 }
 
 #[test]
@@ -252,7 +260,7 @@ fn without_room_for_the_log_transactions_are_refused_and_reads_answered() {
     replica.step([Input::LogHasRoom]);
     let submit = replica.put(3, "a", 1);
     replica.step([submit]);
-    assert_eq!((replica.answers.len(), replica.driver.calls_open()), (2, 1));
+    assert_eq!((replica.answers.len(), replica.engine.calls_open()), (2, 1));
 }
 
 #[test]
@@ -323,7 +331,7 @@ fn a_flush_is_due_whenever_the_worker_has_used_its_processor_time_anew() {
         replica.sync();
         replica.pass(50);
         let ended = replica.flushes.pop().map(|flush| Work::EndFlush(flush.write()));
-        let ended = ended.map(|ended| replica.worker.step(ended, &mut Vec::<Done<u32>>::new()).unwrap());
+        let ended = ended.map(|ended| replica.worker.run(ended, &mut Vec::<Done<u32>>::new()).unwrap());
         ended.is_some()
     };
     // The first flush is due at once.
@@ -341,7 +349,7 @@ fn what_was_deleted_leaves_the_disk_of_a_lone_replica_that_nobody_asks_anything(
             replica.pass(1_000);
             for flush in std::mem::take(&mut replica.flushes) {
                 let ended = Work::EndFlush(flush.write());
-                replica.worker.step(ended, &mut Vec::<Done<u32>>::new()).unwrap();
+                replica.worker.run(ended, &mut Vec::<Done<u32>>::new()).unwrap();
             }
         }
         replica.worker.state().executor().versions().extent().rows
@@ -354,7 +362,7 @@ fn what_was_deleted_leaves_the_disk_of_a_lone_replica_that_nobody_asks_anything(
     let arguments = client::arguments(&Delete { keys: vec!["a".into()] }).unwrap();
     let transaction = client::admit(&replica.registry, id, ThunkId::of::<Delete>(), arguments).unwrap();
     let ticket = replica.gate.enter().unwrap();
-    replica.step([Input::Call(2, Call::Submit { transaction, ticket })]);
+    replica.step([Input::Call(2, submission(transaction, ticket))]);
     replica.sync();
     assert_eq!(pass(&mut replica, 90), 0);
     assert_eq!(replica.answers.len(), 2);
@@ -376,7 +384,7 @@ fn a_watch_is_told_of_what_follows_and_a_status_names_the_thunks() {
     replica.pass(20);
     let query = ChangesQuery {
         range: KeyRange::from(Key::default()),
-        after: crate::executor::Place::after(Timestamp::last_at(replica.driver.node().evaluated())),
+        after: crate::executor::Place::after(Timestamp::last_at(replica.engine.node().evaluated())),
         limit: 10,
     };
     replica.step([Input::Call(1, Call::Changes(query)), Input::Call(2, Call::Inspect)]);
@@ -409,7 +417,9 @@ fn a_caller_finds_what_it_was_told_by_reading_itself_and_nothing_once_the_replic
     let mut replica = Replica::in_memory(Policy::default());
     let reader = LocalReader::beside(&replica.worker);
     let read = |mode, key: &str| {
-        let page = reader.read(mode, &Query::keys([Key::from(key)]))?;
+        let page = reader
+            .read(mode, &Query::keys([Key::from(key)]))?
+            .expect("it is in memory");
         Some((page.at, page.found.keys[0].is_some()))
     };
     for caller in 1..=5 {
@@ -425,14 +435,14 @@ fn a_caller_finds_what_it_was_told_by_reading_itself_and_nothing_once_the_replic
             panic!("{:?}", replica.answers);
         };
         let (at, is_there) = read(ReadMode::Snapshot, &key).unwrap();
-        assert!(is_there && at == replica.driver.node().evaluated());
+        assert!(is_there && at == replica.engine.node().evaluated());
         assert_eq!(read(ReadMode::After(settled.record), &key), Some((at, true)));
         let own = settled.record.hlc;
         assert_eq!(read(ReadMode::At(own), &key), Some((own, true)));
         let before = Hlc::from_bits(own.bits() - 1);
         assert_eq!(read(ReadMode::At(before), &key), Some((before, false)));
     }
-    let later = replica.driver.node().evaluated().plus(Duration::from_secs(1));
+    let later = replica.engine.node().evaluated().plus(Duration::from_secs(1));
     let not_yet = Timestamp::last_at(later);
     let left_to_the_node = [
         ReadMode::At(later),
@@ -442,7 +452,7 @@ fn a_caller_finds_what_it_was_told_by_reading_itself_and_nothing_once_the_replic
     ];
     assert_eq!(left_to_the_node.map(|mode| read(mode, "1")), [None; 4]);
     let too_many = Query::keys(vec![Key::from("1"); QUERY_PARTS_MAX + 1]);
-    assert_eq!(reader.read(ReadMode::Snapshot, &too_many), None);
+    assert!(reader.read(ReadMode::Snapshot, &too_many).is_none());
     replica.step([Input::Failed("the log cannot be written".to_owned())]);
     replica.step([Input::Wake]);
     assert_eq!(read(ReadMode::Snapshot, "1"), None);
@@ -455,11 +465,11 @@ fn a_read_of_nothing_is_answered_with_its_snapshot_and_without_the_reader() {
     let (mode, query) = (ReadMode::Snapshot, Query::default());
     let mut effects = Vec::new();
     let read = Input::Call(1, Call::Read { mode, query });
-    replica.driver.step(replica.now(), read, &mut effects);
+    replica.engine.step(&mut (), replica.now(), read, &mut effects);
     let [Effect::Answer(1, Answer::Rows(Ok(page), _))] = &effects[..] else {
         panic!("{effects:?}");
     };
-    assert_eq!((page.at, &page.end), (replica.driver.node().evaluated(), &None));
+    assert_eq!((page.at, &page.end), (replica.engine.node().evaluated(), &None));
 }
 
 #[test]
@@ -488,10 +498,10 @@ fn the_log_is_pruned_only_between_the_steps_of_a_host() {
     policy.prune_bytes = 0;
     let mut replica = Replica::new(MemoryState::new(Arc::default()), policy);
     let layout = Layout::new(GroupMap::new(2, []).unwrap(), |_| vec![id]).unwrap();
-    replica.driver = Driver::new(config(id), Shape::Groups(Arc::new(layout)), None, policy, Gate::new(2));
+    replica.engine = Engine::new(config(id), Shape::Groups(Arc::new(layout)), None, policy, Gate::new(2));
     let prunes = [Input::Load(Arc::default()), Input::Wake].map(|input| {
         let mut effects = Vec::new();
-        replica.driver.step(replica.now(), input, &mut effects);
+        replica.engine.step(&mut (), replica.now(), input, &mut effects);
         effects
             .iter()
             .any(|one| matches!(one, Effect::Write(Write::Prune { .. })))

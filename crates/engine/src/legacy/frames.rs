@@ -1,8 +1,8 @@
-//! How a frame carries a message between two engines.
+//! How a frame of release 0.5.0 carries a message between two engines.
 //!
-//! [`Message`] is released and cannot grow, and nodes of every release must decode each other's
-//! frames. So the message goes last in its frame, as the answer to an inquiry of the root group at
-//! the end of time. The protocol makes no such inquiry, and a node drops an answer to none.
+//! That release has no variant of [`Message`] for it. So the message goes last in its frame, as the
+//! answer to an inquiry of the root group at the end of time. The protocol makes no such inquiry,
+//! and a node drops an answer to none.
 
 use crate::engine::Frame;
 use crate::engine::peer::Envelope;

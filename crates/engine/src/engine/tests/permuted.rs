@@ -10,8 +10,10 @@ use loom::thread::{self, JoinHandle};
 use super::*;
 use crate::engine::state::shared::Shared;
 use plimsoll_core::handoff::{Batch, Evaluated};
+use plimsoll_core::id::GroupId;
 use plimsoll_core::thunk::Increment;
 use plimsoll_core::transaction::Record;
+use plimsoll_protocol::host::News;
 
 /// Loom gives a thread a stack of 32 KiB. A step of a replica needs more in a debug build.
 const STACK_WORDS: usize = 1 << 18;
@@ -54,11 +56,21 @@ fn batch(records: Vec<(Timestamp, Arc<Record>)>) -> Arc<Batch> {
 }
 
 fn evaluate<S: ReplicaState>(worker: &mut Worker<S>, batch: &Arc<Batch>) -> Evaluated {
-    let (batch, behind) = (Arc::clone(batch), SyncMark::default());
+    let task = Task::Evaluate {
+        batch: Arc::clone(batch),
+        void: Vec::new(),
+    };
+    let work = Work::Tasks {
+        tasks: vec![(GroupId::ROOT, task)],
+        behind: SyncMark::default(),
+    };
     let mut done = Vec::<Done<u64>>::new();
-    let stepped = worker.step(Work::Evaluate { batch, behind }, &mut done);
-    match (stepped, done.pop()) {
-        (Ok(()), Some(Done::Report(Report::Evaluated(evaluated, _)))) => evaluated,
+    worker.run(work, &mut done).expect("a sound store");
+    let Some(Done::Report(Report::News { mut news, .. })) = done.pop() else {
+        panic!("the worker reports no batch");
+    };
+    match news.pop() {
+        Some((GroupId::ROOT, News::Node(plimsoll_protocol::Input::Evaluated(evaluated)))) => evaluated,
         other => panic!("{other:?}"),
     }
 }
@@ -97,6 +109,7 @@ fn who_sees_a_bound_finds_everything_below_it_and_nobody_reads_after_the_end() {
             panic!("{:?}", replica.answers);
         };
         if let Some(page) = page {
+            let page = page.expect("it is in memory");
             let is_there = page.found.keys[0].is_some();
             assert_eq!(is_there, page.at >= settled.record.hlc, "at {}", page.at);
             assert!(is_there || !was_told, "its caller was told of the commit");
@@ -109,7 +122,7 @@ fn who_sees_a_bound_finds_everything_below_it_and_nobody_reads_after_the_end() {
 fn a_watch_that_waits_hears_of_every_change() {
     const CHANGES: u64 = 2;
     permute(|| {
-        let shared = Shared::new(plimsoll_core::id::GroupId::ROOT, 0, Arc::default());
+        let shared = Shared::new(GroupId::ROOT, 0, Arc::default());
         // How often the worker has told the reader of a change. In a process this is a message.
         let told = Arc::new(AtomicU64::new(0));
         let watching = {
@@ -150,7 +163,7 @@ fn what_a_helper_evaluates_beside_the_worker_is_taken_in_once_and_in_order() {
         let pipeline = worker.pipeline();
         pipeline.note_effort(Duration::from_secs(1));
         let second = batch(vec![increment(2, "a"), increment(3, "b"), increment(4, "a")]);
-        pipeline.push(Arc::clone(&second));
+        pipeline.hand_out(GroupId::ROOT, Arc::clone(&second), &[]);
         let helper = worker.helper();
         let helping = spawn(move || {
             helper.step();
@@ -191,11 +204,11 @@ fn a_reader_finds_its_versions_while_their_layer_is_handed_over_to_the_disk() {
         let shared = worker.shared();
         let reading = spawn(move || times.map(|at| written(&shared, at)));
         let mut done = Vec::<Done<u64>>::new();
-        worker.follow_up(&mut done);
+        worker.run_deferred(&mut done);
         let Some(Done::Report(Report::Flush { flush, .. })) = done.pop() else {
             panic!("no flush begins");
         };
-        let ended = worker.step(Work::EndFlush(flush.write()), &mut done);
+        let ended = worker.run(Work::EndFlush(flush.write()), &mut done);
         ended.expect("a sound disk");
         assert_eq!(reading.join().expect("it has not panicked"), times.map(Some));
     });

@@ -1,0 +1,3 @@
+//! What exists only for the data and the nodes of earlier releases.
+
+mod frames;

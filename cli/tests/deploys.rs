@@ -12,7 +12,7 @@ use crate::support::{Cluster, PATIENCE, plimsoll, refused, succeeded};
 fn the_version_names_release_commit_and_level() {
     let version = succeeded(&plimsoll(&["--version"]));
     assert!(
-        version.starts_with("plimsoll 0.5.0 (commit ") && version.ends_with(", level 6)\n"),
+        version.starts_with("plimsoll 0.5.0 (commit ") && version.ends_with(", level 7)\n"),
         "{version}"
     );
 }
@@ -35,12 +35,12 @@ async fn nodes_with_empty_directories_begin_a_cluster_of_the_members_that_they_a
 
     let said = String::from_utf8(cluster.ask(&[1, 2, 3], &["status"]).await.stderr).unwrap();
     assert!(
-        said.contains("level 6) on n1 n2 n3") && said.contains("the cluster is at level 6\n"),
+        said.contains("level 7) on n1 n2 n3") && said.contains("the cluster is at level 7\n"),
         "{said}"
     );
     let status: Value = serde_json::from_slice(&cluster.ask(&[1], &["status", "--json"]).await.stdout).unwrap();
     let code = &status["nodes"][0]["code"];
-    assert!(code["release"] == "0.5.0" && code["level"] == 6, "{status}");
+    assert!(code["release"] == "0.5.0" && code["level"] == 7, "{status}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

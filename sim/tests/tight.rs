@@ -1,5 +1,5 @@
-//! The swarms with so little memory that nearly every batch is cut, in clusters that rise to the
-//! level of this release meanwhile.
+//! The swarms with so little memory that nearly every batch is cut, in clusters that began below
+//! the floor and rise to the level of this release meanwhile.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

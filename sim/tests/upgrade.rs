@@ -7,17 +7,17 @@
 use std::panic::catch_unwind;
 use std::sync::Arc;
 
-use plimsoll::id::TransactionId;
-use plimsoll::thunk::Registry;
-use plimsoll_engine::client::admit_wrapped;
+use plimsoll_core::thunk::{Level, Registry};
+use plimsoll_engine::internal::registry_at;
 
 use plimsoll_workload::check::{Checks, Observed, Verdict, Workload as Judged};
 use plimsoll_workload::history::{Entry, Phase};
 use plimsoll_workload::random::{Seed, Stream};
-use plimsoll_workload::{Call, ListCode, Work, Workload, build, in_second_version};
+use plimsoll_workload::{Call, ListCode, Workload, build, in_second_version};
 
 use plimsoll_sim::client::{Doubts, Fleet, FleetSettings, Mix, Pace};
 use plimsoll_sim::clock::START_UNIX_MS;
+use plimsoll_sim::internal::begin_at;
 use plimsoll_sim::scenario::Scenario;
 use plimsoll_sim::world::{Ending, Run, World};
 
@@ -363,14 +363,11 @@ fn restart_with_other_code(seed: u64, is_edited: bool, loses_journals: bool) {
     assert!(outcome.answered("txn", at_s + 6.0, LOAD_S) > 50, "seed {seed}");
 }
 
-/// Upgrades a cluster of the release before in a random order, while half of the calls need the new
-/// level. The first node goes back once.
+/// Upgrades a cluster of the release before in a random order. The first node goes back once.
 fn mix_levels(seed: u64) {
     let mut random = Seed(seed).stream("upgrades");
-    let (old, new) = (
-        || ListCode::First.registry().without_wrapper(),
-        Arc::new(ListCode::First.registry()),
-    );
+    let old = || registry_at(ListCode::First.registry(), Level::FLOOR);
+    let new = Arc::new(ListCode::First.registry());
     let first = (random.unit() * 3.0) as usize;
     // Each step is a node, and whether it gets the new release. The last one is only a crash.
     let steps = [(0, true), (1, true), (0, false), (0, true), (2, true), (1, true)];
@@ -387,37 +384,20 @@ fn mix_levels(seed: u64) {
         .iter()
         .map(|(at_s, node, _, resign)| restart(*node, *at_s, *resign))
         .collect();
-    let registry = Arc::clone(&new);
-    let vary = move |number: u64, call: Call| match &call.work {
-        Work::Transaction { thunk, arguments } if number.is_multiple_of(2) => {
-            let wrapped = admit_wrapped(&registry, TransactionId::from_u128(0), thunk, arguments);
-            let wrapped = wrapped.ok().flatten().expect("it fits into the wrapper");
-            let work = Work::Transaction {
-                thunk: wrapped.thunk,
-                arguments: wrapped.arguments,
-            };
-            Call {
-                function: "txn-2",
-                work,
-                ..call
-            }
-        }
-        _ => call,
-    };
+    let vary = |_, call| call;
     let outcome = judged(seed, &scenario(&crashes), old(), vary, |world| {
-        world.begin_at_oldest_level();
+        begin_at(world, Level::FLOOR);
         for (at_s, node, is_new, _) in &steps {
             world.install(*at_s, *node, if *is_new { Arc::clone(&new) } else { Arc::new(old()) });
         }
     });
+    // A node of the old release would stop before a raise that came too early.
     assert_eq!(outcome.blocked(), [0, 0, 0], "seed {seed}");
-    assert_eq!(
-        outcome.answered("txn-2", 0.0, steps[4].0),
-        0,
-        "seed {seed}: a member has the old release"
-    );
+    for node in &outcome.run.nodes {
+        assert_eq!(node.level, Some(Level::CURRENT), "seed {seed}");
+    }
     assert!(outcome.answered("txn", 0.0, steps[4].0) > 50, "seed {seed}");
-    assert!(outcome.answered("txn-2", 13.0, LOAD_S) > 50, "seed {seed}");
+    assert!(outcome.answered("txn", 13.0, LOAD_S) > 50, "seed {seed}");
 }
 
 #[test]

@@ -14,6 +14,7 @@ pub(super) enum Close {
     AnswersNotRead,
     GaveWay,
     Disbelieved,
+    EarlierRelease,
 }
 
 /// The error code for a client that gets no place.
@@ -40,6 +41,11 @@ impl Close {
             Self::Disbelieved => (
                 8,
                 b"the certificate is no longer trusted: it has expired or was revoked, or its authority was removed",
+            ),
+            Self::EarlierRelease => (
+                9,
+                b"it runs a later release of Plimsoll, which cannot serve beside this one; stop this node, and start \
+                  it with the later release",
             ),
         };
         connection.close(VarInt::from_u32(code), reason);

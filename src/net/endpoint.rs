@@ -24,6 +24,7 @@ use super::close::Close;
 use super::congestion::{Patient, WINDOW_BYTES_MIN};
 use super::credentials::Credentials;
 use super::distrust::{alert, crypto_alert, refused_by_the_other_end};
+use super::legacy::EarlierNodes;
 use super::name::{Caller, Name};
 use super::places::Places;
 use super::presence::Presence;
@@ -173,6 +174,7 @@ pub(super) struct Shared {
     /// The signs of life of other nodes, for the tasks that send to them.
     presences: Mutex<BTreeMap<NodeId, Arc<Presence>>>,
     is_serving: AtomicBool,
+    earlier_nodes: EarlierNodes,
     /// The kibibytes of large requests that all connections together may have at work.
     pub(super) requests_kib: OnceLock<Arc<Semaphore>>,
 }
@@ -219,6 +221,7 @@ impl Endpoint {
             handshakes: AtomicUsize::new(0),
             presences: Mutex::default(),
             is_serving: AtomicBool::new(false),
+            earlier_nodes: EarlierNodes::default(),
             requests_kib: OnceLock::new(),
         };
         let shared = Arc::new(shared);
@@ -229,6 +232,15 @@ impl Endpoint {
     pub(crate) fn limit_requests(&self, bytes: usize) {
         let kib = bytes.max(self.shared.bounds.request_bytes_max) >> 10;
         self.shared.requests_kib.get_or_init(|| Arc::new(Semaphore::new(kib)));
+    }
+
+    /// Ends all connections with nodes of earlier releases, for good. Their clients are still served.
+    pub(crate) fn refuse_earlier_nodes(&self) {
+        self.shared.earlier_nodes.refuse();
+    }
+
+    pub(crate) fn admits_earlier_nodes(&self) -> bool {
+        self.shared.earlier_nodes.are_admitted()
     }
 
     /// Begins to accept connections, and to hand to the service what comes on them.
@@ -357,7 +369,7 @@ impl Shared {
         let address = plain(to);
         let refused = |reason: String| ConnectError::Refused { node, address, reason };
         let verdict = Arc::new(Verdict::default());
-        let tls = tls::calling(&self.tended, node, &verdict).map_err(refused)?;
+        let tls = tls::calling(&self.tended, &self.earlier_nodes, node, &verdict).map_err(refused)?;
         let mut calling = quinn::ClientConfig::new(Arc::new(tls));
         calling.transport_config(Arc::clone(&self.calling));
         let connecting = {
@@ -371,7 +383,7 @@ impl Shared {
         })?;
         let connected = timeout(self.bounds.handshake_time_max, connecting).await;
         let no_answer = ConnectError::NoAnswer { node, address };
-        connected.map_err(|_| no_answer.clone())?.map_err(|error| {
+        let connection = connected.map_err(|_| no_answer.clone())?.map_err(|error| {
             if let Some(distrust) = verdict.take() {
                 let reason = distrust.to_string();
                 return ConnectError::NotBelieved { node, address, reason };
@@ -383,6 +395,9 @@ impl Shared {
                     // A bad certificate is counted where it is found.
                     if crypto_alert(&error) == Some(alert::NO_APPLICATION_PROTOCOL) {
                         self.refusals.count(Cause::WrongProtocol);
+                        if self.caller.is_node() {
+                            self.earlier_nodes.warn_of(node);
+                        }
                     }
                     match refused_by_the_other_end(&error).map(str::to_owned) {
                         Some(reason) => ConnectError::CertificateRefused { node, address, reason },
@@ -390,7 +405,21 @@ impl Shared {
                     }
                 }
             }
-        })
+        })?;
+        if self.caller.is_node() && !self.admits_release_of(node, &connection) {
+            return Err(refused("it runs an earlier release; start it with this one".to_owned()));
+        }
+        Ok(connection)
+    }
+
+    /// Whether this node may use a new connection with another node. If not, it is closed.
+    fn admits_release_of(&self, peer: NodeId, connection: &Connection) -> bool {
+        let is_admitted = self.earlier_nodes.admit(connection, &self.runtime);
+        if !is_admitted {
+            self.refusals.count(Cause::WrongProtocol);
+            self.earlier_nodes.warn_of(peer);
+        }
+        is_admitted
     }
 
     /// Like `connect`, and ends at once if the machine says that nothing listens at the port.
@@ -596,6 +625,11 @@ impl Drop for Handshake {
 
 /// Serves one connection until it ends.
 async fn serve(shared: Arc<Shared>, connection: Connection, caller: Caller, service: Service) {
+    if let Caller::Node(node) = caller
+        && !shared.admits_release_of(node, &connection)
+    {
+        return;
+    }
     let place = match shared.places.take(&connection, caller.clone()) {
         Ok(place) => place,
         Err(cause) => {
@@ -638,7 +672,8 @@ mod tests {
         let loopback = SocketAddr::from(([127, 0, 0, 1], 0));
         let endpoint = Endpoint::open(loopback, &credentials, Bounds::default()).unwrap();
         let Shared { quinn, tended, .. } = &*endpoint.shared;
-        let mut calling = quinn::ClientConfig::new(Arc::new(tls::calling(tended, node, &Arc::default()).unwrap()));
+        let tls = tls::calling(tended, &EarlierNodes::default(), node, &Arc::default());
+        let mut calling = quinn::ClientConfig::new(Arc::new(tls.unwrap()));
         let mut transport = TransportConfig::default();
         transport.initial_rtt(Duration::from_secs(3_600));
         calling.transport_config(Arc::new(transport));

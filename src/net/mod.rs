@@ -23,7 +23,7 @@
 //! attempt.
 //!
 //! This module sends nothing again, beyond what QUIC does on one connection: the protocol goes on
-//! from the position that was acknowledged. The protocol version is `plimsoll/3`, agreed in the
+//! from the position that was acknowledged. The protocol version is `plimsoll/4`, agreed in the
 //! handshake. Tests: `tests/net`.
 
 mod address;
@@ -35,6 +35,7 @@ mod credentials;
 mod distrust;
 mod endpoint;
 mod frames;
+mod legacy;
 mod name;
 mod peers;
 mod places;
@@ -64,7 +65,6 @@ pub use requests::{AnswerBytes, ClientConnection, RequestError};
 pub use serial::Serial;
 pub(crate) use service::Later;
 pub use service::Service;
-pub(crate) use tls::Speaks;
 pub use validity::Validity;
 
 /// The earlier name of [`EndpointError`].

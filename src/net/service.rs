@@ -13,7 +13,6 @@ use super::frames::{Frames, refuse_datagrams};
 use super::name::Caller;
 use super::places::Work;
 use super::requests::{self, AnswerBytes, Duty};
-use super::tls::Speaks;
 use plimsoll_core::id::NodeId;
 use plimsoll_protocol::message::Message;
 
@@ -30,7 +29,7 @@ pub(crate) type Handler = Box<dyn Fn(Batch) -> Vec<Later> + Send + Sync>;
 #[derive(Clone)]
 pub struct Service {
     inbox: Arc<dyn Fn(NodeId, Vec<Message>) -> bool + Send + Sync>,
-    handlers: Arc<dyn Fn(Caller, Speaks) -> Handler + Send + Sync>,
+    handlers: Arc<dyn Fn(Caller) -> Handler + Send + Sync>,
 }
 
 impl Service {
@@ -69,7 +68,7 @@ impl Service {
         H: Fn(Vec<u8>) -> A + Send + Sync + 'static,
         A: Future<Output: Into<AnswerBytes>> + Send + 'static,
     {
-        Self::for_batches(inbox, move |caller, _| {
+        Self::for_batches(inbox, move |caller| {
             let handler = connect(caller);
             Box::new(move |batch| {
                 let begin = |(request, duty): (Bytes, Duty)| -> Later {
@@ -81,11 +80,10 @@ impl Service {
         })
     }
 
-    /// The same with handlers of whole batches. `connect` is also told whether the caller can read
-    /// the annex of a row.
+    /// The same with handlers of whole batches.
     pub(crate) fn for_batches(
         inbox: impl Fn(NodeId, Vec<Message>) -> bool + Send + Sync + 'static,
-        connect: impl Fn(Caller, Speaks) -> Handler + Send + Sync + 'static,
+        connect: impl Fn(Caller) -> Handler + Send + Sync + 'static,
     ) -> Self {
         Self {
             inbox: Arc::new(inbox),
@@ -98,8 +96,8 @@ impl Service {
     }
 
     /// Makes the handler of a connection that has just begun.
-    pub(super) fn handler(&self, caller: Caller, speaks: Speaks) -> Handler {
-        (self.handlers)(caller, speaks)
+    pub(super) fn handler(&self, caller: Caller) -> Handler {
+        (self.handlers)(caller)
     }
 }
 

@@ -18,6 +18,7 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::credentials::Credentials;
 use super::distrust::Distrust;
+use super::legacy::{EARLIER_PROTOCOL, EarlierNodes};
 use super::name::Caller;
 use super::refused::Cause;
 use super::tended::Tended;
@@ -25,32 +26,7 @@ use plimsoll_core::id::NodeId;
 
 /// The protocol version, which both ends must have in common. It changes when one release cannot
 /// talk to the next.
-pub(super) const PROTOCOL: &[u8] = b"plimsoll/3";
-
-/// The same protocol between ends that can read the annex of a row.
-const WITH_ANNEX: &[u8] = b"plimsoll/3+annex";
-
-/// The same between ends that also know the refusals of 0.3.0. It is preferred.
-const WITH_DETAILS: &[u8] = b"plimsoll/3+details";
-
-/// What the other end of a connection can read. Each includes those before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Speaks {
-    Plainly,
-    Annexes,
-    Details,
-}
-
-pub(super) fn speaks(connection: &quinn::Connection) -> Speaks {
-    let agreed = connection
-        .handshake_data()
-        .and_then(|data| data.downcast::<quinn::crypto::rustls::HandshakeData>().ok());
-    match agreed.and_then(|agreed| agreed.protocol).as_deref() {
-        Some(WITH_DETAILS) => Speaks::Details,
-        Some(WITH_ANNEX) => Speaks::Annexes,
-        _ => Speaks::Plainly,
-    }
-}
+const PROTOCOL: &[u8] = b"plimsoll/4";
 
 /// The configuration with which a node accepts connections. It never changes, because each
 /// connection looks up the present credentials. Returns an error, in words, if the provider lacks
@@ -61,7 +37,8 @@ pub(super) fn accepting(tended: &Arc<Tended>) -> Result<QuicServerConfig, String
         .map_err(|error| error.to_string())?
         .with_client_cert_verifier(Arc::new(CallerVerifier(Arc::clone(tended))))
         .with_cert_resolver(Arc::new(Shown(Arc::clone(tended))));
-    config.alpn_protocols = vec![WITH_DETAILS.to_vec(), WITH_ANNEX.to_vec(), PROTOCOL.to_vec()];
+    // The version is agreed before the certificate shows whether the caller is a client or a node.
+    config.alpn_protocols = vec![PROTOCOL.to_vec(), EARLIER_PROTOCOL.to_vec()];
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     QuicServerConfig::try_from(config).map_err(|error| error.to_string())
@@ -102,7 +79,12 @@ impl Verdict {
 
 /// The configuration of one connection to a node. Returns an error, in words, if the provider lacks
 /// what QUIC needs.
-pub(super) fn calling(tended: &Arc<Tended>, node: NodeId, verdict: &Arc<Verdict>) -> Result<QuicClientConfig, String> {
+pub(super) fn calling(
+    tended: &Arc<Tended>,
+    earlier: &EarlierNodes,
+    node: NodeId,
+    verdict: &Arc<Verdict>,
+) -> Result<QuicClientConfig, String> {
     let verifier = NodeVerifier {
         tended: Arc::clone(tended),
         node,
@@ -114,7 +96,10 @@ pub(super) fn calling(tended: &Arc<Tended>, node: NodeId, verdict: &Arc<Verdict>
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_client_cert_resolver(Arc::new(Shown(Arc::clone(tended))));
-    config.alpn_protocols = vec![WITH_DETAILS.to_vec(), WITH_ANNEX.to_vec(), PROTOCOL.to_vec()];
+    config.alpn_protocols = vec![PROTOCOL.to_vec()];
+    if earlier.are_admitted() {
+        config.alpn_protocols.push(EARLIER_PROTOCOL.to_vec());
+    }
     config.resumption = rustls::client::Resumption::disabled();
     QuicClientConfig::try_from(config).map_err(|error| error.to_string())
 }

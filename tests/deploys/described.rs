@@ -1,5 +1,4 @@
-//! Arguments and outputs that cannot be read by position are encoded like rows, where every member
-//! evaluates that alike.
+//! Arguments and outputs that cannot be read by position are encoded like rows.
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
@@ -7,14 +6,13 @@ use plimsoll::encode_value;
 use plimsoll::prelude::*;
 use plimsoll::thunk::Registry;
 use plimsoll::transaction::ThunkId;
-use plimsoll_engine::internal;
 use plimsoll_engine::internal::builds::Called;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::clusters::three;
-use super::levels::begun_at;
 use crate::loopback::Cluster;
+use crate::stepped::Stepped;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Profile {
@@ -51,10 +49,9 @@ fn arguments(profile: &Json) -> Value {
         .unwrap()
 }
 
-async fn open(name: &str, level: u32) -> (Cluster, Vec<Plimsoll>) {
-    let level = internal::level(level);
-    let cluster = begun_at(name, level, 1);
-    let nodes = three(&cluster, |node| node.registry(internal::registry_at(program(), level))).await;
+async fn open(name: &str) -> (Cluster, Vec<Plimsoll>) {
+    let cluster = Cluster::begun(name, 3, 3, Plimsoll::cluster());
+    let nodes = three(&cluster, |node| node.registry(program())).await;
     (cluster, nodes)
 }
 
@@ -77,13 +74,15 @@ fn arguments_stay_positional_unless_they_could_not_be_read_that_way() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn such_an_output_aborts_below_level_6_and_keeps_its_limit() {
-    let (_cluster, nodes) = open("described-output", 5).await;
-    let error = nodes[0].submit(&padded(1)).await.unwrap_err().to_string();
+#[test]
+fn such_an_output_aborts_a_record_of_level_5() {
+    let error = Stepped::at(5).call(&padded(1)).unwrap_err();
     assert!(error.contains("output") && error.contains("`bio`"), "{error}");
+}
 
-    let (_cluster, nodes) = open("described-output", 6).await;
+#[tokio::test(flavor = "multi_thread")]
+async fn such_an_output_keeps_its_limit() {
+    let (_cluster, nodes) = open("described-output").await;
     let Profile { bio, settings } = nodes[0].submit(&padded(1)).await.unwrap().output;
     assert_eq!((bio, settings), (None, Some(json!({ "padding": "x" }))));
     let error = nodes[0].submit(&padded(2 << 20)).await.unwrap_err().to_string();
@@ -91,27 +90,8 @@ async fn such_an_output_aborts_below_level_6_and_keeps_its_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn such_arguments_are_refused_until_every_member_reads_calls_by_name() {
-    for (level, is_refused) in [(2, true), (3, true), (4, false)] {
-        let (_cluster, nodes) = open("described-arguments", level).await;
-        let id = nodes[0].next_id();
-        let named = arguments(&json!({ "settings": 1 }));
-        match nodes[0].submit_encoded(id, ThunkId::of::<HasSettings>(), named).await {
-            Ok(settled) => {
-                assert!(!is_refused, "level {level}");
-                assert_eq!(
-                    plimsoll_engine::client::output::<HasSettings>(&settled.outcome),
-                    Ok(Ok(true))
-                );
-            }
-            Err(error) => assert!(is_refused && error.to_string().contains("upgrade"), "{level}: {error}"),
-        }
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn such_arguments_pass_from_a_remote_handle_and_a_retry_is_the_same_call() {
-    let (cluster, _nodes) = open("described-remote", 6).await;
+    let (cluster, _nodes) = open("described-remote").await;
     let client = cluster.client(&[1, 2, 3]).await;
     client.register::<HasSettings>().await.unwrap();
     for profile in [json!({}), json!({ "bio": "hi", "settings": { "dark": true } })] {

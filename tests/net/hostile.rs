@@ -122,7 +122,7 @@ async fn is_thrown_out(authority: &Authority, intruder: &Intruder, expected: Ref
 fn a_caller_without_a_certificate_is_refused() {
     within(async {
         let authority = authority();
-        let intruder = Intruder::new(&authority, None, b"plimsoll/3");
+        let intruder = Intruder::new(&authority, None, b"plimsoll/4");
         is_thrown_out(&authority, &intruder, once(|refused| &mut refused.no_certificate)).await;
     });
 }
@@ -132,7 +132,7 @@ fn a_certificate_of_another_authority_is_refused_even_with_the_clusters_names() 
     within(async {
         let (own, foreign) = (authority(), authority());
         let issued = foreign.node(node(2), None).unwrap();
-        let intruder = Intruder::new(&own, Some((&issued.certificate, &issued.key)), b"plimsoll/3");
+        let intruder = Intruder::new(&own, Some((&issued.certificate, &issued.key)), b"plimsoll/4");
         is_thrown_out(&own, &intruder, once(|refused| &mut refused.foreign_certificate)).await;
     });
 }
@@ -143,7 +143,7 @@ fn a_certificate_of_another_cluster_is_refused() {
         let own = authority();
         let other = Authority::new(ClusterId::new(9), None).unwrap();
         let issued = other.node(node(2), None).unwrap();
-        let intruder = Intruder::new(&own, Some((&issued.certificate, &issued.key)), b"plimsoll/3");
+        let intruder = Intruder::new(&own, Some((&issued.certificate, &issued.key)), b"plimsoll/4");
         is_thrown_out(&own, &intruder, once(|refused| &mut refused.foreign_certificate)).await;
     });
 }
@@ -182,12 +182,12 @@ fn a_well_signed_certificate_with_a_foreign_name_is_refused() {
         ];
         for names in lists {
             let (certificate, key) = signed(&authority, names);
-            let intruder = Intruder::new(&authority, Some((&certificate, &key)), b"plimsoll/3");
+            let intruder = Intruder::new(&authority, Some((&certificate, &key)), b"plimsoll/4");
             is_thrown_out(&authority, &intruder, once(|refused| &mut refused.foreign_name)).await;
         }
         // The way of signing is not what is refused.
         let (certificate, key) = signed(&authority, &[&here]);
-        let intruder = Intruder::new(&authority, Some((&certificate, &key)), b"plimsoll/3");
+        let intruder = Intruder::new(&authority, Some((&certificate, &key)), b"plimsoll/4");
         let site = Site::open(&authority, 1);
         let connection = intruder.connect(1, site.address()).await.unwrap();
         until(|| site.endpoint.load().nodes == 1).await;
@@ -201,7 +201,7 @@ fn an_expired_certificate_is_refused() {
         let authority = authority();
         let past = std::time::SystemTime::UNIX_EPOCH + Duration::from_secs(1_000_000_000);
         let issued = authority.node(node(2), Some(past)).unwrap();
-        let intruder = Intruder::new(&authority, Some((&issued.certificate, &issued.key)), b"plimsoll/3");
+        let intruder = Intruder::new(&authority, Some((&issued.certificate, &issued.key)), b"plimsoll/4");
         // A node that does not know what time it is lets nodes in, by which it learns that.
         let site = Site::open(&authority, 1);
         let connection = intruder.connect(1, site.address()).await.expect("it is let in");
@@ -225,7 +225,7 @@ fn another_protocol_or_none_is_refused() {
     within(async {
         let authority = authority();
         let issued = authority.node(node(2), None).unwrap();
-        for protocol in [&b"plimsoll/0"[..], b"h3"] {
+        for protocol in [&b"plimsoll/3"[..], b"h3"] {
             let intruder = Intruder::new(&authority, Some((&issued.certificate, &issued.key)), protocol);
             is_thrown_out(&authority, &intruder, once(|refused| &mut refused.wrong_protocol)).await;
         }

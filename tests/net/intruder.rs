@@ -57,7 +57,7 @@ impl Intruder {
             None => authority.issue(&Caller::Writer("mallory".parse().expect("a name")), None),
         };
         let issued = issued.expect("sound parts");
-        Self::new(authority, Some((&issued.certificate, &issued.key)), b"plimsoll/3")
+        Self::new(authority, Some((&issued.certificate, &issued.key)), b"plimsoll/4")
     }
 
     pub(crate) fn begin(&self, to: u32, address: SocketAddr) -> quinn::Connecting {

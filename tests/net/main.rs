@@ -6,7 +6,7 @@ mod datagrams;
 mod exchange;
 mod groups;
 mod hostile;
-mod intruder;
+pub(crate) mod intruder;
 mod requests;
 mod site;
 mod tended;

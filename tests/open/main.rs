@@ -5,7 +5,6 @@
 
 mod contention;
 mod errors;
-mod releases;
 mod reservations;
 mod speculation;
 mod support;

@@ -307,7 +307,7 @@ fn the_files_whose_format_is_our_own_are_written_as_they_were() {
 fn an_identity_is_read_and_a_later_one_refused() {
     let disk = disk_of(&["identity"]);
     assert_eq!(Identity::load(&disk).expect("it is sound"), Some(OWN));
-    let known = plimsoll_core::thunk::Level::CURRENT.number() - 1;
+    let known = plimsoll_core::thunk::Level::CURRENT.number();
     made_later(&disk, "identity", 8, &|bytes| {
         bytes[8] = known as u8 + 1;
         let sum = bytes.len() - 8;

@@ -8,10 +8,11 @@ use std::time::Duration;
 use plimsoll::prelude::*;
 use plimsoll::thunk::Registry;
 use plimsoll::time::Hlc;
+use plimsoll_core::thunk::Level;
 use plimsoll_core::transaction::{Outcome, Record, ThunkId};
 use plimsoll_engine::client;
 use plimsoll_engine::engine::{Done, Policy, Report, Work, Worker};
-use plimsoll_engine::replica::{Deployed, DiskState, Identity, Notes, StateOptions};
+use plimsoll_engine::replica::{Deployed, DiskState, Format, Identity, Notes, StateOptions};
 use plimsoll_protocol::Batch;
 use plimsoll_store::disk::{Crash, Disk, SimulatedDisk};
 
@@ -79,7 +80,7 @@ impl Life {
         if Identity::load(&*disk).expect("a sound disk").is_none() {
             OWN.create(&*disk).expect("a sound disk");
         }
-        Identity::raise_format(&*disk).expect("a sound disk");
+        Identity::raise_format(&*disk, Format::of(Level::CURRENT)).expect("a sound disk");
         let state = DiskState::open(Arc::clone(&disk), Arc::clone(&registry), StateOptions::default());
         let state = state.expect("a sound disk");
         let notes = Notes::with_journal(Arc::clone(&disk), state.flushed(), Some(boot), batch(BATCHES).upto);

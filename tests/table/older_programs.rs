@@ -1,17 +1,16 @@
 //! What programs of 0.2.0 do with jobs, outputs and indexes, and the upgrade steps for the rest.
 
-use plimsoll::id::NodeId;
 use plimsoll::prelude::*;
 use plimsoll::schedule::{FAILURES, JOBS, JobId};
 use plimsoll::table::IndexedTable;
+use plimsoll::thunk::{Delete, DeleteRange, Operation, Operations, Put};
 use plimsoll::transaction::{Outcome, ThunkId};
 use plimsoll::{decode_value, encode_value};
-use plimsoll_core::thunk::{Delete, DeleteRange, Level, Operation, Operations, Put, Registry};
-use plimsoll_engine::internal;
 use serde::{Deserialize, Serialize};
 
 use super::{HOUR, STRICT, all, builder, until};
 use crate::loopback::Cluster;
+use crate::stepped::Stepped;
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 struct Debt {
@@ -57,18 +56,11 @@ fn write(tx: &mut Evaluation<'_>, key: Key, value: Option<Value>) -> Result<(), 
 
 type Thunks = (Remind, Echo, Plan, Inspect, Write);
 
-/// A cluster of one node that stays at this level.
-async fn node_at(name: &str, level: Level) -> (Cluster, Plimsoll) {
-    let cluster = Cluster::begun(&format!("{name}-{level}"), 1, 1, Plimsoll::cluster());
-    let disk = plimsoll_store::disk::FolderDisk::open(cluster.folder.join("node-1")).unwrap();
-    let genesis = plimsoll_engine::replica::Genesis::new(level.genesis(7), [NodeId::new(1)]);
-    genesis.unwrap().save(&disk).unwrap();
-    drop(disk);
-    let registry = internal::registry_at(Registry::with_builtins(), level);
+async fn sole_node(name: &str) -> (Cluster, Plimsoll) {
+    let cluster = Cluster::begun(name, 1, 1, Plimsoll::cluster());
     let node = cluster
         .node(1, cluster.credentials(Some(1)))
         .deadline(crate::loopback::PATIENCE)
-        .registry(registry)
         .thunks::<Thunks>();
     let database = node.open().await.unwrap();
     (cluster, database)
@@ -104,7 +96,7 @@ async fn the_arguments_of_a_job_are_read_by_position_but_never_under_other_names
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_encoded_output_of_a_cluster_is_read_as_a_tuple() {
-    let (_cluster, database) = node_at("tuple-output", Level::CURRENT).await;
+    let (_cluster, database) = sole_node("tuple-output").await;
     let (thunk, arguments) = (ThunkId::of::<Echo>(), encode_value(&echo(DEBT)).unwrap());
     let answer = database
         .submit_encoded(database.next_id(), thunk, arguments)
@@ -117,34 +109,54 @@ async fn an_encoded_output_of_a_cluster_is_read_as_a_tuple() {
     assert_eq!(decode_value(&output), Ok((1_u64, 2_u64)));
 }
 
-/// Records of level 4 must keep the outcomes that 0.3.0 gives them.
 #[tokio::test(flavor = "multi_thread")]
-async fn only_from_level_5_on_transactions_delete_failures_and_read_arguments_by_position() {
+async fn transactions_delete_failures_and_read_arguments_by_position() {
+    let (_cluster, database) = sole_node("failures").await;
+    let [job, _] = database.submit(&plan(4)).await.unwrap().output;
+    assert!(database.submit(&inspect(job)).await.unwrap().output);
+    until("four jobs have failed", async || {
+        all(&database, FAILURES).await.len() == 4
+    })
+    .await;
+    let failures = all(&database, FAILURES).await;
+    let key = |number: usize| FAILURES.key(failures[number].0);
+
+    let (keys, entries) = (vec![key(0), JOBS.key(job)], vec![(key(0), "x".into())]);
+    database.submit(&Delete { keys }).await.unwrap_err();
+    database.submit(&Put { entries }).await.unwrap_err();
+    database.submit(&write(key(0), Some("x".into()))).await.unwrap_err();
+    database.submit(&write(JOBS.key(job), None)).await.unwrap_err();
+
+    database.submit(&FAILURES.deleting(failures[0].0)).await.unwrap();
+    database.submit(&write(key(1), None)).await.unwrap();
+    let operations = vec![Operation::Delete { key: key(2) }];
+    database.submit(&Operations { operations }).await.unwrap();
+    assert_eq!(all(&database, FAILURES).await.len(), 1);
+    database.submit(&DeleteRange { range: FAILURES.all() }).await.unwrap();
+    assert!(all(&database, FAILURES).await.is_empty());
+    assert_eq!(all(&database, JOBS).await.len(), 2);
+}
+
+#[thunk]
+fn expect_positions(tx: &mut Evaluation<'_>, job: JobId, are_read: bool) -> Result<(), Abort> {
+    let arguments = JOBS.get(tx, job)?.unwrap().arguments;
+    assert_eq!(decode_value::<(String, Debt)>(&arguments).is_ok(), are_read);
+    Ok(())
+}
+
+/// Records of level 4 must keep the outcomes that 0.3.0 gives them.
+#[test]
+fn a_record_of_level_4_neither_deletes_failures_nor_reads_arguments_by_position() {
     for (level, may) in [(4, false), (5, true)] {
-        let (_cluster, database) = node_at("failures", internal::level(level)).await;
-        let [job, _] = database.submit(&plan(4)).await.unwrap().output;
-        assert_eq!(database.submit(&inspect(job)).await.unwrap().output, may);
-        until("four jobs have failed", async || {
-            all(&database, FAILURES).await.len() == 4
-        })
-        .await;
-        let failures = all(&database, FAILURES).await;
-        let key = |number: usize| FAILURES.key(failures[number].0);
-
-        let (keys, entries) = (vec![key(0), JOBS.key(job)], vec![(key(0), "x".into())]);
-        database.submit(&Delete { keys }).await.unwrap_err();
-        database.submit(&Put { entries }).await.unwrap_err();
-        database.submit(&write(key(0), Some("x".into()))).await.unwrap_err();
-        database.submit(&write(JOBS.key(job), None)).await.unwrap_err();
-
-        assert_eq!(database.submit(&FAILURES.deleting(failures[0].0)).await.is_ok(), may);
-        assert_eq!(database.submit(&write(key(1), None)).await.is_ok(), may);
-        let operations = vec![Operation::Delete { key: key(2) }];
-        assert_eq!(database.submit(&Operations { operations }).await.is_ok(), may);
-        assert_eq!(all(&database, FAILURES).await.len(), if may { 1 } else { 4 });
-        database.submit(&DeleteRange { range: FAILURES.all() }).await.unwrap();
-        assert_eq!(all(&database, FAILURES).await.is_empty(), may);
-        assert_eq!(all(&database, JOBS).await.len(), 2);
+        let mut database = Stepped::at(level);
+        database.call(&plan(0)).unwrap();
+        let mut jobs = database
+            .rows
+            .iter()
+            .flat_map(|(key, value)| JOBS.decode_row(key, value));
+        let (job, _) = jobs.find(|(_, job)| job.name == Remind::NAME).unwrap();
+        database.call(&expect_positions(job, may)).unwrap();
+        assert_eq!(database.call(&write(FAILURES.key(job), None)).is_ok(), may);
     }
 }
 

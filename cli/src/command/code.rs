@@ -10,6 +10,8 @@ use plimsoll::transaction::ThunkId;
 use plimsoll_core::thunk::Level;
 use serde_json::{Value, json};
 
+use super::legacy::outdated_nodes;
+
 /// The commit from which this program was built; empty if that is not known.
 pub(crate) const COMMIT: &str = env!("PLIMSOLL_BUILT_FROM");
 
@@ -56,12 +58,9 @@ pub(super) fn lines(
     builds: &BTreeMap<NodeId, BuildStatus>,
 ) -> Vec<String> {
     let mut releases = BTreeMap::<String, Vec<NodeId>>::new();
-    for node in nodes.iter().map(|status| status.node) {
-        let earlier = || format!("0.1.0 (level {})", Level::OLDEST);
-        let release = code
-            .get(&node)
-            .map_or_else(earlier, |code| described(&code.release, &code.commit, code.level_max));
-        releases.entry(release).or_default().push(node);
+    for (node, code) in code {
+        let release = described(&code.release, &code.commit, code.level_max);
+        releases.entry(release).or_default().push(*node);
     }
     let release = |(release, nodes): (String, Vec<NodeId>)| format!("release {release} on {}", names(nodes).join(" "));
     let mut lines: Vec<String> = releases.into_iter().map(release).collect();
@@ -69,10 +68,12 @@ pub(super) fn lines(
     let levels = highest(|code| code.level).zip(highest(|code| code.level_max));
     lines.extend(levels.map(|(level, next)| match level < next {
         true => format!(
-            "the cluster is at level {level} until every member runs level {next}; until then a node can go back"
+            "the cluster is at level {level} until every member runs level {next}; until then a node can go back \
+             to a release that has run it at level {level}"
         ),
         false => format!("the cluster is at level {level}"),
     }));
+    lines.extend(outdated_nodes(code));
     lines.extend(of_builds(builds));
     // Only the active build evaluates.
     let evaluates = |node: &NodeId| {

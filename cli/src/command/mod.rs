@@ -16,6 +16,7 @@ pub(crate) mod group;
 pub(crate) mod import;
 pub(crate) mod init;
 pub(crate) mod jobs;
+mod legacy;
 pub(crate) mod man;
 pub(crate) mod members;
 pub(crate) mod query;

@@ -448,15 +448,6 @@ impl Abort {
         }
     }
 
-    /// Leaves a reason as 0.2.0 reads it.
-    pub fn remove_names(&mut self) {
-        if let Self::Declined { reason, .. } = self
-            && let Some((labelled, _)) = codec::split_names(reason)
-        {
-            *reason = Value::new(labelled);
-        }
-    }
-
     /// The same abort with a reason that does not name its type; `None` if it is that already.
     pub(crate) fn without_label(&self) -> Option<Self> {
         let Self::Declined { text, reason } = self else {

@@ -3,7 +3,6 @@
 //! `plimsoll` re-exports every other module, so whatever is `pub` there is promised for good. This
 //! one may change in any release, which is why those crates depend on the core's exact version.
 
-use crate::replica::Identity;
 use plimsoll_core::key::{Key, Value};
 use plimsoll_core::table::Definition;
 use plimsoll_core::table::catalog::TableState;
@@ -11,8 +10,6 @@ use plimsoll_core::table::declaration::Declare;
 use plimsoll_core::thunk::{Level, Registry, Thunk};
 use plimsoll_core::transaction::ThunkId;
 use plimsoll_protocol::Refusal;
-use plimsoll_store::StoreError;
-use plimsoll_store::disk::Disk;
 
 pub mod actions;
 pub mod builds;
@@ -52,15 +49,6 @@ pub fn without_shortcuts() -> impl Sized {
 /// The level with this number.
 pub const fn level(number: u32) -> Level {
     Level::new(number)
-}
-
-/// Marks a data directory as one that releases below `level` must not open.
-///
-/// # Errors
-///
-/// This release does not support the level, or the identity file cannot be rewritten.
-pub fn raise_level(disk: &dyn Disk, level: Level) -> Result<(), StoreError> {
-    Identity::raise_level(disk, level)
 }
 
 /// The table that maintains an index which was registered like a table.

@@ -564,11 +564,13 @@ impl Host {
                 .flat_map(Engine::nodes)
                 .find_map(|(_, node)| node.quarantine().cloned()),
         );
+        let level = self.engine().map(Engine::level).next();
         let summary = NodeSummary {
             node: self.id,
             region,
             counters,
             is_running: self.running.is_some(),
+            level,
             protocol_busy_us: self.protocol.busy_us(),
             executor_busy_us: self.executor.busy_us(),
             disk_busy_us: self.disk.busy_us(),

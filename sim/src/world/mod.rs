@@ -274,12 +274,6 @@ impl<C: Clients> World<C> {
         self.keeps_journals = Some(false);
     }
 
-    /// Makes the cluster one that release 0.1.0 has begun, at that release's level. Its nodes
-    /// have that release if their registry is [without the wrapper](Registry::without_wrapper).
-    pub fn begin_at_oldest_level(&mut self) {
-        self.begin_at(Level::OLDEST);
-    }
-
     pub(crate) fn begin_at(&mut self, level: Level) {
         self.outside.first_level = level;
         let genesis = self.outside.genesis();

@@ -178,6 +178,8 @@ pub struct NodeSummary {
     pub counters: Counters,
     /// Whether it is running at the end.
     pub is_running: bool,
+    /// Its level at the end; `None` unless it is running.
+    pub level: Option<plimsoll_core::thunk::Level>,
     /// How long its protocol processor worked, in microseconds.
     pub protocol_busy_us: u64,
     /// How long its executor's processor worked, in microseconds.

@@ -42,7 +42,7 @@ pub(in crate::net) async fn serve(
     let mut requests = Requests {
         shared,
         outbox: &outbox.0,
-        handler: service.handler(caller.clone(), crate::net::tls::speaks(connection)),
+        handler: service.handler(caller.clone()),
         waiting: JoinSet::new(),
     };
     let writing = write_answers(shared, &mut sending, &outbox.0);

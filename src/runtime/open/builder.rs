@@ -293,7 +293,7 @@ impl Builder {
                 let (genesis, mut stores) = storage::open_all(&folder, &nodes, (&map, &implied), &registry, options)?;
                 takeover::of_all(&mut stores, &registry, Former::default())?;
                 // Only now, because a refusal asks for the earlier program, which may have an
-                // earlier release.
+                // earlier release (M-4).
                 stores.iter().try_for_each(|store| store.raise_level(Level::CURRENT))?;
                 Ok::<_, OpenError>((genesis, stores))
             });

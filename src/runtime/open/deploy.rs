@@ -150,8 +150,6 @@ async fn fetch(member: NodeId, above: Hlc, journal: &WeakJournal, neighbours: &N
                 journal.upgrade().adopt(page.results);
                 from = page.next;
             }
-            // The release before has no journal.
-            Some(Response::Malformed(_)) => return,
             _ => sleep(ASK_AGAIN).await,
         }
     }

@@ -10,19 +10,34 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
+use super::legacy::{Joining, ask_to_join};
 use crate::runtime::remote::wire::{Request, Response};
 use crate::runtime::server::neighbours::Neighbours;
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::storage;
 use plimsoll_core::groups::Layout;
 use plimsoll_core::id::NodeId;
+use plimsoll_core::thunk::Level;
 use plimsoll_engine::replica::Genesis;
 
 /// The pause before the other nodes are asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 
-/// How a cluster began, and its groups if it has any.
-pub(super) type Founded = (Genesis, Option<Layout>);
+/// The cluster of a node.
+pub(super) struct Founded {
+    pub(super) genesis: Genesis,
+    pub(super) layout: Option<Layout>,
+    /// A level that the cluster is known to have reached.
+    pub(super) level: Level,
+}
+
+impl Founded {
+    /// A cluster of which nothing more is known than how it began.
+    pub(super) fn new(genesis: Genesis, layout: Option<Layout>) -> Self {
+        let level = Level::at_genesis(genesis.id);
+        Self { genesis, layout, level }
+    }
+}
 
 /// What a node with an empty folder knows of its cluster.
 pub(super) struct Founders {
@@ -33,6 +48,8 @@ pub(super) struct Founders {
     proposal: Option<Genesis>,
     /// Whether its members were named, and not taken from the peers.
     is_named: bool,
+    /// The last peer that could not be joined because of its release.
+    pub(super) outdated_peer: Option<NodeId>,
 }
 
 impl Founders {
@@ -53,6 +70,7 @@ impl Founders {
             others,
             proposal,
             is_named: named.is_some(),
+            outdated_peer: None,
         })
     }
 
@@ -70,29 +88,40 @@ impl Founders {
     }
 
     /// Returns the genesis of the cluster as soon as there is one; `None` if there never will be.
-    pub(super) async fn find(&self, neighbours: &Neighbours) -> Option<Founded> {
+    pub(super) async fn find(&mut self, neighbours: &Neighbours) -> Option<Founded> {
         let (proposed, mut reported) = (self.proposed(), None);
         loop {
             let ask = async |node: &NodeId| (*node, neighbours.ask(*node, &Request::Genesis).await);
             let mut missing: Vec<NodeId> = proposed.iter().copied().filter(|member| *member != self.own).collect();
-            for (node, answer) in join_all(self.others.iter().map(ask)).await {
+            let answers = join_all(self.others.iter().map(ask)).await;
+            let mut has_cluster = false;
+            for (node, answer) in answers {
                 match answer {
                     Some(Response::Genesis(id, members)) => {
-                        if let Some(layout) = neighbours
-                            .ask(node, &Request::Layout)
-                            .await
-                            .and_then(Response::into_layout)
-                        {
-                            return Some((Genesis::new(id, members).ok()?, layout));
+                        has_cluster = true;
+                        let level = match ask_to_join(neighbours, node, id).await {
+                            Some(Joining::At(level)) => level,
+                            Some(Joining::PeerIsOutdated) => {
+                                if self.outdated_peer.replace(node).is_none() {
+                                    tracing::warn!("{}", OpenError::OutdatedPeer { peer: node });
+                                }
+                                continue;
+                            }
+                            None => continue,
+                        };
+                        let layout = neighbours.ask(node, &Request::Layout).await;
+                        if let Some(layout) = layout.and_then(Response::into_layout) {
+                            let genesis = Genesis::new(id, members).ok()?;
+                            return Some(Founded { genesis, layout, level });
                         }
                     }
                     Some(Response::Unfounded(theirs)) if theirs == proposed => missing.retain(|member| *member != node),
                     _ => {}
                 }
             }
-            if missing.is_empty() && proposed.first() == Some(&self.own) {
+            if !has_cluster && missing.is_empty() && proposed.first() == Some(&self.own) {
                 tracing::info!(members = ?proposed, "every first member has an empty data directory; founding the cluster");
-                return Some((self.proposal.clone()?, None));
+                return Some(Founded::new(self.proposal.clone()?, None));
             }
             if self.others.is_empty() {
                 return None;

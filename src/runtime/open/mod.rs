@@ -7,6 +7,7 @@ pub(crate) mod connect;
 mod deploy;
 mod failed_builds;
 mod founding;
+mod legacy;
 pub(crate) mod node;
 mod relay;
 mod tables;

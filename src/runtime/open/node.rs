@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::builder::shaped;
 use super::founding::{Founded, Founders};
+use super::legacy::refuse_earlier_nodes_above_floor;
 use super::relay;
 use super::tables;
 use super::{Opening, deploy};
@@ -36,10 +37,11 @@ use crate::runtime::time::Clocks;
 use plimsoll_core::action::Action;
 use plimsoll_core::id::{ClusterId, NodeId};
 use plimsoll_core::table::{Definition, Feed};
-use plimsoll_core::thunk::{Level, QueryFn, Registry, Thunk, ThunkList};
+use plimsoll_core::thunk::{QueryFn, Registry, Thunk, ThunkList};
 use plimsoll_engine::engine::{Budget, Engine, LogWriter, Policy, Shape, Worker};
 use plimsoll_engine::internal::builds::{self, Build};
 use plimsoll_engine::internal::healing;
+use plimsoll_engine::replica::legacy::{admits_earlier_nodes, lift};
 use plimsoll_engine::replica::{StateOptions, load_layout, save_layout};
 use plimsoll_protocol::config::{NodeConfig, Profile, Start};
 use plimsoll_protocol::host::Restart;
@@ -316,7 +318,7 @@ impl NodeBuilder {
         let event_loop = EventLoop::start(own)?;
         let endpoint = Arc::new(endpoint_when_free(&event_loop, self.listen, &self.credentials, bounds).await?);
         endpoint.limit_requests(budget.in_flight_bytes());
-        let founders = Founders::new(own, self.members.as_deref(), self.peers.keys().copied())?;
+        let mut founders = Founders::new(own, self.members.as_deref(), self.peers.keys().copied())?;
         let kept = blocking::run({
             let (folder, registry) = (folder.clone(), code.current());
             let is_alone = self.peers.keys().all(|peer| *peer == own);
@@ -325,7 +327,7 @@ impl NodeBuilder {
                 migration::migrate_node(&folder, own, is_alone, &registry)?;
                 let genesis = storage::genesis_of(&folder)?;
                 let layout = load_layout(&folders::folder_when_free(&folder)?)?;
-                Ok::<_, OpenError>(genesis.map(|genesis| (genesis, layout)))
+                Ok::<_, OpenError>(genesis.map(|genesis| Founded::new(genesis, layout)))
             }
         });
         let kept = kept.await?;
@@ -379,9 +381,11 @@ impl NodeBuilder {
                         .ok()
                         .flatten();
                     let folder = starting.folder.clone();
-                    starting
-                        .start_new(found.ok_or(OpenError::NoCluster { folder })?, inbox)
-                        .await?;
+                    let founded = found.ok_or(match founders.outdated_peer {
+                        Some(peer) => OpenError::OutdatedPeer { peer },
+                        None => OpenError::NoCluster { folder },
+                    })?;
+                    starting.start_new(founded, inbox).await?;
                 }
             }
         }
@@ -416,7 +420,7 @@ struct Starting {
 
 impl Starting {
     /// Waits for the other founders, unless the node is shut down first.
-    async fn start_when_founded(self, founders: Founders, mut inbox: Inbox) {
+    async fn start_when_founded(self, mut founders: Founders, mut inbox: Inbox) {
         let is_ended =
             async { while let Some(Event::Frame { .. } | Event::Gone(_) | Event::Load) = inbox.events.recv().await {} };
         let found = tokio::select! {
@@ -431,7 +435,9 @@ impl Starting {
     }
 
     async fn start_new(self, founded: Founded, inbox: Inbox) -> Result<(), OpenError> {
-        let (folder, (genesis, layout)) = (self.folder.clone(), founded.clone());
+        let folder = self.folder.clone();
+        let genesis = founded.genesis.clone();
+        let layout = founded.layout.clone();
         let keep = move || {
             save_layout(&folders::folder_when_free(&folder)?, layout.as_ref())?;
             storage::keep_genesis(&folder, &genesis)
@@ -440,7 +446,8 @@ impl Starting {
         self.start(founded, inbox).await
     }
 
-    async fn start(self, (genesis, layout): Founded, inbox: Inbox) -> Result<(), OpenError> {
+    async fn start(self, founded: Founded, inbox: Inbox) -> Result<(), OpenError> {
+        let Founded { genesis, layout, level } = founded;
         let shape = match layout.clone().map(Arc::new) {
             Some(layout) => {
                 self.served.code.on_groups(&layout);
@@ -457,19 +464,31 @@ impl Starting {
             ..
         } = self;
         let own = served.neighbours.own();
-        let (mut opened, heir) = blocking::run({
+        let (mut opened, heir, admits_earlier) = blocking::run({
             let (folder, registry, genesis) = (self.folder.clone(), served.code.current(), genesis.clone());
             move || {
                 let mut opened =
                     storage::open_one(&folder, (own, &genesis, layout.as_ref()), cluster, &registry, options)?;
-                opened.raise_level(Level::at_genesis(genesis.id))?;
-                deploy::to_one(&mut opened, &genesis.first.members, &registry, stand_in).map(|heir| (opened, heir))
+                opened.raise_level(level)?;
+                let heir = deploy::to_one(&mut opened, &genesis.first.members, &registry, stand_in)?;
+                // Only now, because a refusal asks for the earlier program, which may have an
+                // earlier release (M-4).
+                lift(&*opened.disk)?;
+                let admits_earlier = admits_earlier_nodes(&*opened.disk)?;
+                Ok::<_, OpenError>((opened, heir, admits_earlier))
             }
         })
         .await?;
         let (Some(shared), Some(tasks)) = (self.shared.upgrade(), self.tasks.upgrade()) else {
             return Ok(());
         };
+        if admits_earlier {
+            let (neighbours, calls) = (Arc::clone(&served.neighbours), served.replica.calls.clone());
+            tasks.spawn(refuse_earlier_nodes_above_floor(neighbours, calls));
+        } else if let Some(endpoint) = served.neighbours.endpoint() {
+            // Before the replica can send its first frame (M-2).
+            endpoint.refuse_earlier_nodes();
+        }
         opened.notes.complete(&mut opened.recovered);
         let config = NodeConfig {
             id: own,

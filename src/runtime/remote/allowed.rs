@@ -31,7 +31,7 @@ fn needed(request: &Request) -> Role {
         Request::Read { .. } | Request::DryRun { .. } | Request::Changes(_) | Request::Status(_) => Role::Reader,
         Request::Trace(_) | Request::Code | Request::Health | Request::Uptime | Request::LongRuns => Role::Reader,
         Request::Process | Request::BackedUp(_) | Request::Layout | Request::Groups | Request::Figures => Role::Reader,
-        Request::Testified { .. } | Request::LateRules => Role::Reader,
+        Request::Testified { .. } | Request::LateRules | Request::AdmitsEarlierNodes => Role::Reader,
         Request::Results(..) => Role::Node,
         Request::Builds | Request::Healing | Request::Testimony | Request::Written(_) => Role::Reader,
         Request::Typed(call) | Request::Ignoring(call, _) | Request::Within(call, _) if call.dry_run.is_some() => {
@@ -77,7 +77,11 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
             | Request::Ignoring(..)
             | Request::Within(..)
             | Request::Uptime => Ok(()),
-            Request::LongRuns | Request::Figures | Request::LateRules | Request::Place(_) => Ok(()),
+            Request::LongRuns
+            | Request::Figures
+            | Request::LateRules
+            | Request::AdmitsEarlierNodes
+            | Request::Place(_) => Ok(()),
             // The answer has only keys that the caller may read.
             Request::Written(_) => Ok(()),
             // The request within it is checked by itself.

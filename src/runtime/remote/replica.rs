@@ -16,11 +16,12 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::common::Common;
 use super::directory::Directory;
-use super::typing::{Sent, Typing};
+use super::typing::Typing;
 use super::wire::{Found, Request, Response, decode, encode};
 use crate::net::{Address, ClientConnection, ConnectError, Endpoint, RequestError};
 use plimsoll_core::codec::encode_plain;
 use plimsoll_core::id::NodeId;
+use plimsoll_core::key::Value;
 use plimsoll_core::limits::{FRAME_BYTES_MAX, REQUESTS_IN_TASK};
 use plimsoll_engine::engine::{Answer, Call, HeldBytes, ReplicaStatus, Ticket};
 use plimsoll_protocol::{Refusal, Reply};
@@ -404,17 +405,19 @@ impl Remote {
                 _ => None,
             };
             let (mut request, ticket) = Request::of(call)?;
-            let mut call = UnderWay::begin(self, &request, (caller, ticket));
+            let call = UnderWay::begin(self, &request, (caller, ticket));
             if let Some(registry) = &registry {
                 request = self.typing.typed(request, registry, None, call.caller.ignored());
             }
             if let Some(partition) = partition {
-                request = self.typing.within(request, partition);
+                request = request.within(partition);
             }
             if let Some(testifying) = call.caller.testifying() {
-                request = self.typing.testified(request, testifying);
+                request = Request::Testified {
+                    read: Value::new(encode(&request)),
+                    omits_entries: testifying.omits_entries,
+                };
             }
-            call.sent = Sent::of(&request);
             Some((request, call))
         });
         if let Some(connection) = connection {
@@ -460,18 +463,8 @@ impl Remote {
             .typed(request, registry, Some(caller.origin()), caller.ignored());
         let _counted = Counted::begin(self);
         tokio::select! {
-            response = self.request(&request) => self.answer_of_typed(response, request.is_read(), Sent::of(&request)),
+            response = self.request(&request) => self.answer_of(response, request.is_read()),
             () = self.falls_silent() => None,
-        }
-    }
-
-    fn answer_of_typed(&self, response: Result<Response, NoResponse>, is_read: bool, sent: Sent) -> Option<Answer> {
-        match response {
-            // With this refusal a handle asks again at once, and holds nothing against the node.
-            Ok(response) if self.typing.learns_from(sent, &response) => {
-                Some(Answer::Reply(Reply::Refused(Refusal::ClockExhausted)))
-            }
-            response => self.answer_of(response, is_read),
         }
     }
 
@@ -494,6 +487,11 @@ impl Remote {
             Ok(Response::Code(code)) => Some(Answer::Code(code)),
             Ok(Response::Health(health)) => Some(Answer::Health(health)),
             Ok(Response::Groups(loads)) => Some(Answer::Groups(loads)),
+            Ok(Response::OtherSignature) => {
+                self.typing.on_other_signature();
+                // With this refusal a handle asks again at once, and holds nothing against the node.
+                refused(Refusal::ClockExhausted)
+            }
             Ok(Response::Stopped) => refused(self.stopped()),
             Ok(Response::Malformed(reason)) => refused(self.takes_none(reason)),
             Err(NoResponse::Refused(refusal)) => refused(refusal),
@@ -501,7 +499,7 @@ impl Remote {
             _ if is_snapshot_read => refused(self.stopped()),
             Ok(Response::Lost | Response::Directory(_) | Response::Genesis(..) | Response::Silent(_))
             | Ok(Response::Results(_) | Response::Unfounded(_) | Response::Process(_) | Response::Layout(_))
-            | Ok(Response::OtherSignature | Response::Builds(_) | Response::Healing(_))
+            | Ok(Response::AdmitsEarlierNodes(_) | Response::Builds(_) | Response::Healing(_))
             | Ok(
                 Response::Testimony(_)
                 | Response::Written(_)
@@ -516,8 +514,10 @@ impl Remote {
 
     /// The node does not know such a request.
     fn takes_none(&self, reason: String) -> Refusal {
-        let node = self.node;
-        Refusal::NotAdmitted { node, reason }
+        Refusal::NotAdmitted {
+            node: self.node,
+            reason: format!("it cannot read the request ({reason}); upgrade it if it runs an earlier release"),
+        }
     }
 
     fn stopped(&self) -> Refusal {
@@ -558,8 +558,6 @@ impl Remote {
     pub(crate) async fn silent(&self, known: &[NodeId]) -> Option<Vec<NodeId>> {
         match self.request(&Request::Silent(known.to_vec())).await {
             Ok(Response::Silent(nodes)) => Some(nodes),
-            // A node of an earlier release does not report on others.
-            Ok(Response::Malformed(_)) => Some(Vec::new()),
             _ => None,
         }
     }
@@ -633,7 +631,6 @@ struct UnderWay {
     ticket: Option<Ticket>,
     caller: Caller,
     is_snapshot_read: bool,
-    sent: Sent,
 }
 
 /// Counts a call as under way while this value exists.
@@ -643,7 +640,6 @@ impl UnderWay {
     fn begin(remote: &Arc<Remote>, request: &Request, (caller, ticket): (Caller, Option<Ticket>)) -> Self {
         Self {
             counted: Counted::begin(remote),
-            sent: Sent::Plain,
             ticket,
             caller,
             is_snapshot_read: matches!(request, Request::Read { .. } | Request::DryRun { .. }),
@@ -655,10 +651,7 @@ impl UnderWay {
         if let (Ok(Response::Testified(testimony, _)), Some(testifying)) = (&response, self.caller.testifying()) {
             testifying.testimony.get_or_init(|| *testimony);
         }
-        let answer = self
-            .counted
-            .0
-            .answer_of_typed(response, self.is_snapshot_read, self.sent);
+        let answer = self.counted.0.answer_of(response, self.is_snapshot_read);
         // Before the caller wakes up: it may have another transaction at once.
         drop((self.counted, self.ticket));
         if let Some(answer) = answer {

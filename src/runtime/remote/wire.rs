@@ -10,7 +10,7 @@ use plimsoll_core::groups::{Layout, Rule};
 
 use super::directory::Directory;
 use crate::runtime::process::ProcessStatus;
-use plimsoll_core::codec::{decode_plain, decode_value, encode_plain, without_annex};
+use plimsoll_core::codec::{decode_plain, decode_value, encode_plain};
 use plimsoll_core::id::{GenesisId, GroupId, NodeId, TransactionId};
 use plimsoll_core::key::Key;
 use plimsoll_core::key::Value;
@@ -22,11 +22,11 @@ use plimsoll_engine::client;
 use plimsoll_engine::engine::{
     Answer, Call, CodeStatus, GroupLoad, Health, HeldBytes, LongRun, Page, ReplicaStatus, Ticket, Tried,
 };
-use plimsoll_engine::executor::{Changes, ChangesQuery, JournalCursor, JournalPage, Known, SnapshotError, Status};
+use plimsoll_engine::executor::{Changes, ChangesQuery, JournalCursor, JournalPage, SnapshotError, Status};
 use plimsoll_engine::internal::builds::{Build, Rollout};
 use plimsoll_engine::internal::figures::Figures;
 use plimsoll_engine::internal::healing::HealingStatus;
-use plimsoll_engine::internal::reads::{Poll, Testimony, remove_detail};
+use plimsoll_engine::internal::reads::{Poll, Testimony};
 use plimsoll_protocol::{Change, Query, ReadMode, Reply, Trace};
 
 /// A request to a node. A release that does not know a variant answers that it is malformed, so
@@ -108,6 +108,8 @@ pub(crate) enum Request {
     LateRules,
     /// Adds to these.
     Place(Vec<Rule>),
+    /// Asks whether the node talks to nodes of earlier releases.
+    AdmitsEarlierNodes,
 }
 
 /// Those keys, and the active build.
@@ -152,6 +154,7 @@ impl Request {
                 | Self::Uptime
                 | Self::LongRuns
                 | Self::Figures
+                | Self::AdmitsEarlierNodes
         )
     }
 
@@ -191,6 +194,14 @@ impl Request {
             Call::Resign => return None,
         };
         Some((request, None))
+    }
+
+    /// Adds the partition of its first key to a transaction, if the request has room for it.
+    pub(crate) fn within(self, partition: u64) -> Self {
+        match self {
+            Self::Typed(call) => Self::Within(call, partition),
+            request => request,
+        }
     }
 
     /// The mode of a read or a dry run.
@@ -255,6 +266,7 @@ pub(crate) enum Response {
     /// A result, and what the node has testified before it read.
     Testified(Testimony, Found),
     LateRules(Vec<Rule>),
+    AdmitsEarlierNodes(bool),
 }
 
 /// The result of a read or a dry run.
@@ -275,8 +287,7 @@ impl Response {
     pub(crate) fn into_layout(self) -> Option<Option<Layout>> {
         match self {
             Self::Layout(Some(encoded)) => Layout::decode(&encoded).map(Some),
-            // The release before has no groups in a cluster.
-            Self::Layout(None) | Self::Malformed(_) => Some(None),
+            Self::Layout(None) => Some(None),
             _ => None,
         }
     }
@@ -287,40 +298,6 @@ impl Response {
             Self::Rows(Ok(page)) => Self::Testified(testimony, Found::Rows(page)),
             Self::Tried(Ok((at, tried))) => Self::Testified(testimony, Found::Tried(at, tried)),
             other => other,
-        }
-    }
-
-    /// Leaves typed refusals as a client of 0.2.0 reads them.
-    pub(crate) fn remove_details(&mut self) {
-        match self {
-            Self::Reply(Reply::Settled(settlement)) => remove_detail(&mut settlement.outcome),
-            Self::Status(Status {
-                known: Known::Settled { outcome, .. },
-                ..
-            }) => remove_detail(outcome),
-            Self::Tried(Ok((_, Some(run)))) => remove_detail(&mut run.outcome),
-            _ => {}
-        }
-    }
-
-    /// Leaves only the plain encoding of the rows in it, for a client of the release before.
-    pub(crate) fn remove_annexes(&mut self) {
-        let remove = |value: &mut Value| *value = Value::new(without_annex(value.as_bytes()));
-        match self {
-            Self::Rows(Ok(Page { found, .. })) => {
-                let scanned = found.ranges.iter_mut().flatten().map(|(_, found)| found);
-                found
-                    .keys
-                    .iter_mut()
-                    .flatten()
-                    .chain(scanned)
-                    .for_each(|found| remove(&mut found.value));
-            }
-            Self::Changes(Ok(Changes { changes, .. })) => {
-                changes.iter_mut().flat_map(|change| &mut change.value).for_each(remove)
-            }
-            Self::Tried(Ok((_, Some(run)))) => run.writes.values_mut().flatten().for_each(remove),
-            _ => {}
         }
     }
 }

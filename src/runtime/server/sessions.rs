@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::serving::Served;
 use super::shares::{Client, Door, Shares};
 use crate::blocking;
-use crate::net::{AnswerBytes, Caller, Duty, Endpoint, Later, Service, Speaks, weight};
+use crate::net::{AnswerBytes, Caller, Duty, Endpoint, Later, Service, weight};
 use crate::runtime::mail::calls::Origin;
 use crate::runtime::mail::calls::{Calls, NotTaken, Respond};
 use crate::runtime::mail::inbox::Event;
@@ -77,8 +77,8 @@ fn service(served: Arc<Served>) -> Service {
         held.is_some() && frames.try_send(Event::Frame { from, messages, held }).is_ok()
     };
     let shares = Shares::default();
-    Service::for_batches(take, move |caller, speaks| {
-        let session = Session::new(Arc::clone(&served), shares.of(&caller), (caller, false), speaks);
+    Service::for_batches(take, move |caller| {
+        let session = Session::new(Arc::clone(&served), shares.of(&caller), (caller, false));
         Box::new(move |batch| {
             let arrival = session.arrival();
             let take = |(bytes, duty)| session.take(&arrival, bytes, duty);
@@ -93,7 +93,6 @@ struct Session {
     caller: Caller,
     client: Arc<Client>,
     calls: Calls,
-    speaks: Speaks,
     /// The keys of the client's live queries, and what ends the last question for them.
     interest: Mutex<(Interest, Option<oneshot::Sender<()>>)>,
     respond: Respond,
@@ -110,13 +109,7 @@ struct Arrival {
     active: Option<Arc<Active>>,
 }
 
-fn encoded(Answered { mut response, held }: Answered, speaks: Speaks) -> AnswerBytes {
-    if speaks < Speaks::Details {
-        response.remove_details();
-    }
-    if speaks < Speaks::Annexes {
-        response.remove_annexes();
-    }
+fn encoded(Answered { response, held }: Answered) -> AnswerBytes {
     match held.bytes() {
         0 => encode(&response).into(),
         _ => AnswerBytes::holding(encode(&response), held),
@@ -132,12 +125,7 @@ async fn by_size<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Sen
 }
 
 impl Session {
-    fn new(
-        served: Arc<Served>,
-        client: Arc<Client>,
-        (caller, is_relayed): (Caller, bool),
-        speaks: Speaks,
-    ) -> Arc<Self> {
+    fn new(served: Arc<Served>, client: Arc<Client>, (caller, is_relayed): (Caller, bool)) -> Arc<Self> {
         let origin = match caller.client() {
             _ if is_relayed => Origin::Peer,
             Some(client) if client.scope != Scope::default() => Origin::Limited(Arc::new(caller.clone())),
@@ -148,15 +136,7 @@ impl Session {
             .calls
             .of_client(Arc::clone(&client.share))
             .of_origin(origin);
-        let node = calls.node;
-        let respond: Respond = Arc::new(move |mut answer| {
-            if let Answer::Reply(Reply::Refused(refusal @ Refusal::IndexBuilding { .. })) = &mut answer
-                && speaks < Speaks::Details
-            {
-                *refusal = Refusal::Behind { node };
-            }
-            encoded(answer.into(), speaks)
-        });
+        let respond: Respond = Arc::new(|answer| encoded(answer.into()));
         let (counting, limited) = (calls.clone(), caller.clone());
         let kept_to_scope = move |answer| match answer {
             Answer::Settled(settlement, held) => match check_confined(&limited, &settlement) {
@@ -170,7 +150,6 @@ impl Session {
             caller,
             client,
             calls,
-            speaks,
             interest: Mutex::default(),
             respond: Arc::clone(&respond),
             respond_confined: Arc::new(move |answer| respond(kept_to_scope(answer))),
@@ -185,7 +164,6 @@ impl Session {
             caller: self.caller.clone(),
             client: Arc::clone(&self.client),
             calls,
-            speaks: self.speaks,
             interest: Mutex::default(),
             respond: Arc::clone(&self.respond),
             respond_confined: Arc::clone(&self.respond_confined),
@@ -279,7 +257,6 @@ impl Session {
             Arc::clone(&self.served),
             Arc::clone(&self.client),
             (caller, true),
-            self.speaks,
         ))
     }
 
@@ -371,7 +348,7 @@ impl Session {
     }
 
     fn respond(&self, duty: Duty, response: Response) {
-        duty.answer(encoded(response.into(), self.speaks));
+        duty.answer(encoded(response.into()));
     }
 
     fn refused(&self, refusal: Refusal) -> Response {
@@ -434,7 +411,7 @@ impl Session {
             }
             Door::Settled(settlement, permit) => {
                 let response = Response::Reply(Reply::Settled(settlement));
-                duty.answer(encoded(response.into(), self.speaks).with(permit));
+                duty.answer(encoded(response.into()).with(permit));
             }
             Door::Refused(refusal) => self.respond(duty, self.refused(refusal)),
         }
@@ -526,7 +503,7 @@ impl Session {
                     },
                 );
             let response = Response::Written(Some((found, self.served.code.active())));
-            duty.answer(encoded(Answered { response, held }, self.speaks));
+            duty.answer(encoded(Answered { response, held }));
         })
     }
 
@@ -534,16 +511,16 @@ impl Session {
     async fn look_up(self: Arc<Self>, id: TransactionId, duty: Duty) {
         let permit = Arc::clone(&self.client.outcomes).acquire_owned().await;
         let answered = answered(self.calls.send(Call::Status(id))).await;
-        duty.answer(encoded(answered, self.speaks).with(permit));
+        duty.answer(encoded(answered).with(permit));
     }
 
     async fn answer_later(self: Arc<Self>, request: Request, duty: Duty) {
         let (genesis, _) = self.served.started.get().expect("the request was taken");
-        let (mut answered, speaks) = (self.answer(genesis, request).await, self.speaks);
+        let mut answered = self.answer(genesis, request).await;
         if let Some(testified) = self.testified {
             answered = testified.complete(answered);
         }
-        by_size(answered.held.bytes(), move || duty.answer(encoded(answered, speaks))).await;
+        by_size(answered.held.bytes(), move || duty.answer(encoded(answered))).await;
     }
 
     async fn answer(self: &Arc<Self>, genesis: &Genesis, request: Request) -> Answered {
@@ -620,6 +597,10 @@ impl Session {
                 answer.unwrap_or_else(|_| Response::Silent(known).into())
             }
             Request::Genesis => Response::Genesis(genesis.id, genesis.first.members.clone()).into(),
+            Request::AdmitsEarlierNodes => match neighbours.endpoint() {
+                Some(endpoint) => Response::AdmitsEarlierNodes(endpoint.admits_earlier_nodes()).into(),
+                None => Response::Stopped.into(),
+            },
             Request::Layout => Response::Layout(served.layout.get().cloned()).into(),
             Request::LateRules => Response::LateRules(late_rules(&served.code.current())).into(),
             Request::Place(rules) => {

@@ -91,6 +91,15 @@ pub enum OpenError {
         /// The folder.
         folder: PathBuf,
     },
+    /// The data directory is empty, and the cluster is at a level that this release cannot join.
+    #[error(
+        "cannot join the cluster of {peer}, which runs an earlier release of Plimsoll below level 6; stop every node \
+         of an earlier release, and start it with this release"
+    )]
+    OutdatedPeer {
+        /// The peer that has answered.
+        peer: NodeId,
+    },
     /// There is no replica in the folder that was to be repaired or compacted.
     #[error(
         "{}: holds no replica; give a node's data directory, or `replica-N` in that of an embedded database",

@@ -20,7 +20,7 @@ use plimsoll_core::id::{ClusterId, GroupId, NodeId, StorageId};
 use plimsoll_core::thunk::{Level, Registry};
 use plimsoll_core::time::Hlc;
 use plimsoll_engine::replica::{
-    DiskState, Genesis, Identity, Notes, Partition, ReplicaLog, ReplicaState, Seed, StateOptions, save_layout,
+    DiskState, Format, Genesis, Identity, Notes, Partition, ReplicaLog, ReplicaState, Seed, StateOptions, save_layout,
 };
 use plimsoll_protocol::config::MembershipError;
 use plimsoll_protocol::{LogEntry, Recovered};
@@ -68,9 +68,9 @@ impl Opened {
         states.map(|(group, state)| (*group, state.flushed())).collect()
     }
 
-    /// Keeps the release before from opening the folder. On a full disk the next start does it.
+    /// Keeps releases below this level from opening the data directory.
     pub(crate) fn raise_level(&self, level: Level) -> Result<(), StoreError> {
-        unless_full(plimsoll_engine::internal::raise_level(&*self.disk, level))
+        Identity::raise_format(&*self.disk, Format::of(level))
     }
 }
 

@@ -1,8 +1,9 @@
 //! Levels: which rules of evaluation and which messages a cluster may use.
 //!
-//! A release supports the levels up to its own. A cluster stays at the level with which it began
-//! until every member has declared the thunk of the next one. A member then submits that thunk, and
-//! the level holds for everything after its record. See `docs/internals/protocol.md#levels`.
+//! A release runs at the levels from its floor up to its own, and evaluates the records of all
+//! earlier ones. A cluster stays at its level until every member has declared the thunk of the next
+//! one. A member then submits that thunk, and the level holds for everything after its record. See
+//! `docs/internals/protocol.md#levels`.
 //! A feature names its level in a constant of its own, and never compares with [`Level::CURRENT`].
 //! Tests: `tests/deploys/levels.rs`, and `upgrade` in the simulator.
 
@@ -26,74 +27,48 @@ const KEY: &[u8] = b"level";
 const MARKER: [u8; 4] = *b"lvl:";
 
 impl Level {
-    /// The lowest level that this release supports.
+    /// The lowest level whose data this release reads.
     pub const OLDEST: Self = Self(2);
 
+    /// The lowest level at which this release runs, which is that of the release before.
+    pub const FLOOR: Self = Self(6);
+
     /// The highest level that this release supports. It rises with releases.
-    pub const CURRENT: Self = Self(6);
+    pub const CURRENT: Self = Self(7);
 
     /// Records in the wrapper: open transactions, typed reasons that name their type, a single NaN,
     /// and described rows.
     pub const WRAPPER: Self = Self(3);
 
-    /// Records that give orders to the executor, such as the deletion of a range.
-    pub const ORDERS: Self = Self(3);
-
     /// Jobs and expiry.
     pub const JOBS: Self = Self(3);
-
-    /// Clusters with groups.
-    pub const GROUPS: Self = Self(3);
 
     /// Stamped records: exact rows, jobs and calls with named arguments, and protected keys.
     pub const SCHEMAS: Self = Self(4);
 
     /// Claims, and records that one group runs for the others.
     pub const CLAIMS: Self = Self(4);
-    /// Pieces of a snapshot that are sent before they are asked for.
-    pub const PIPELINED_SNAPSHOTS: Self = Self(4);
-
-    /// Data directories that say which program has run their records.
-    pub const PROVENANCE: Self = Self(5);
 
     /// Records with the second stamp, and deletions of the failures of jobs.
-    pub(crate) const SECOND_STAMP: Self = Self(5);
+    pub const SECOND_STAMP: Self = Self(5);
 
     /// Records that say which members they trust, held results, and takeovers.
     pub const TRUST: Self = Self(5);
 
     /// The job that deletes rows in batches.
-    pub(crate) const DELETE_LATER: Self = Self(5);
-
-    /// Sorted runs of several files, and files with paged indexes.
-    pub const DIVIDED_RUNS: Self = Self(5);
+    pub const DELETE_LATER: Self = Self(5);
 
     /// Feeds of changes.
-    pub(crate) const FEEDS: Self = Self(5);
-
-    /// Calls with declared keys whose home follows from their id.
-    pub const HOMES_BY_ID: Self = Self(5);
+    pub const FEEDS: Self = Self(5);
 
     /// Records with the third stamp.
-    pub(crate) const THIRD_STAMP: Self = Self(6);
-
-    /// With groups, resolves that read the mark of a restore.
-    pub const RESOLVES_AFTER_RESTORE: Self = Self(6);
+    pub const THIRD_STAMP: Self = Self(6);
 
     /// Transactions of a feed's consumer that involve one group each.
-    pub(crate) const FEEDS_BY_GROUP: Self = Self(6);
-
-    /// Coordinators have standing leads.
-    pub const LEADS: Self = Self(6);
+    pub const FEEDS_BY_GROUP: Self = Self(6);
 
     /// Runs that take the next batch of a built-in job, so that several can be under way.
     pub const CHAINED_BATCHES: Self = Self(6);
-
-    /// Calls with hot keys get one runner, to which partners give start values.
-    pub const START_VALUES: Self = Self(6);
-
-    /// Decrees that add rules to the map of the groups.
-    pub const LATE_RULES: Self = Self(6);
 
     /// The name of the thunk that raises a cluster's level.
     #[doc(hidden)]
@@ -106,6 +81,11 @@ impl Level {
     /// The number of the level.
     pub const fn number(self) -> u32 {
         self.0
+    }
+
+    /// The level at which a node runs whose cluster is known to have reached this one.
+    pub fn or_floor(self) -> Self {
+        self.max(Self::FLOOR)
     }
 
     /// The higher levels that this release supports, ascending.

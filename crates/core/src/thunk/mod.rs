@@ -35,6 +35,7 @@ mod guards;
 pub mod ignored;
 mod invocation;
 pub mod job;
+mod legacy;
 mod level;
 mod live;
 pub mod lookahead;

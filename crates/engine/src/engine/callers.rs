@@ -43,6 +43,8 @@ pub(crate) enum Waiting<C> {
     DryRun(C, Box<DryRunRequest>),
     /// The record that raises the cluster to this level.
     Raise(Level),
+    /// The record from which on calls have their homes by id.
+    Homes,
     /// The switch to this node's build.
     Switch,
     /// The late rules for its tables.
@@ -90,6 +92,7 @@ impl<C: Caller> Callers<C> {
             matches!(
                 waiting,
                 Waiting::Raise(_)
+                    | Waiting::Homes
                     | Waiting::Switch
                     | Waiting::Rules
                     | Waiting::Void

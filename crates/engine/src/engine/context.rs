@@ -7,6 +7,7 @@ use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::call::Answer;
+use super::legacy::Origin;
 use super::messages::Effect;
 use super::observer::Observer;
 use super::peer::{DeployMessage, Envelope, Frame, PeerMessage};
@@ -43,8 +44,7 @@ pub(crate) struct Context {
     /// The last switch that was applied here, or that a peer has announced.
     pub(crate) active: Option<Arc<Active>>,
     pub(crate) start: Start,
-    /// The level with which the cluster began.
-    pub(crate) first_level: Level,
+    pub(crate) origin: Origin,
     /// The members that have sent nothing since this start, or since they were last found silent.
     pub(crate) unheard: BTreeSet<NodeId>,
     /// When each member, this one included, has last said that it cannot evaluate.
@@ -87,7 +87,7 @@ impl<C> Step<'_, C> {
 }
 
 impl Context {
-    pub(crate) fn new(host: Host, root: Node, at: Monotonic, highest_record: Hlc) -> Self {
+    pub(crate) fn new(host: Host, root: Node, origin: Origin, at: Monotonic, highest_record: Hlc) -> Self {
         Self {
             start: Start {
                 at,
@@ -96,7 +96,7 @@ impl Context {
                 has_doubt: false,
                 has_stops: false,
             },
-            first_level: Level::OLDEST,
+            origin,
             unheard: root
                 .all_members()
                 .into_iter()

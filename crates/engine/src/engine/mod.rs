@@ -59,6 +59,7 @@ mod context;
 mod evaluation;
 mod inspection;
 mod jobs;
+mod legacy;
 mod reads;
 mod repair;
 mod rollout;

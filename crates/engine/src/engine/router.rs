@@ -20,6 +20,8 @@ use super::evaluation::Evaluation;
 use super::evaluation::watchdog::Watchdog;
 use super::inspection::{Inspection, Meters};
 use super::jobs::Jobs;
+use super::legacy::Origin;
+use super::legacy::homes::{self, Homes};
 use super::log::durability::Durability;
 use super::messages::{Effect, Input, Prices, Question, Report, Task, Work};
 use super::observer::{Observer, show};
@@ -62,6 +64,7 @@ pub struct Engine<C> {
     jobs: Jobs,
     deploys: Deploys<C>,
     levels: Levels,
+    homes: Homes,
     code: CodeWatch,
     repair: Repair,
     meters: Meters,
@@ -76,16 +79,15 @@ impl<C: Caller> Engine<C> {
         policy: Policy,
         gate: Arc<Gate>,
     ) -> Self {
-        let first_level = Level::at_genesis(config.genesis);
+        let genesis = config.genesis;
         let found = restart.map(|found| (found.now, found.recovered.highest_record()));
         let (started_at, highest_record) = found.unwrap_or((Monotonic(0), Hlc::ZERO));
-        let ((host, root), level) = match shape {
-            Shape::Whole(first) => (Host::undivided(config, first, restart), first_level),
-            Shape::Groups(layout) => (Host::new(&config, layout, restart), first_level.max(Level::GROUPS)),
+        let (host, root) = match shape {
+            Shape::Whole(first) => Host::undivided(config, first, restart),
+            Shape::Groups(layout) => Host::new(&config, layout, restart),
         };
-        let mut cx = Context::new(host, root, started_at, highest_record);
-        cx.first_level = first_level;
-        cx.findings.raise_to(level);
+        let cx = Context::new(host, root, Origin::of(genesis), started_at, highest_record);
+        cx.findings.raise_to(Level::at_genesis(genesis));
         Self {
             cx,
             out: HostEffects::default(),
@@ -97,6 +99,7 @@ impl<C: Caller> Engine<C> {
             jobs: Jobs::default(),
             deploys: Deploys::new(),
             levels: Levels::default(),
+            homes: Homes::default(),
             code: CodeWatch::default(),
             repair: Repair::default(),
             meters: Meters::default(),
@@ -107,6 +110,9 @@ impl<C: Caller> Engine<C> {
     pub fn watch_over<S: ReplicaState>(&mut self, worker: &Worker<S>) {
         let (cx, shared) = (&mut self.cx, worker.shared());
         worker.findings.raise_to(cx.level());
+        if homes::depend_on_raise(cx) {
+            worker.findings.await_homes_by_id();
+        }
         (cx.pipeline, cx.findings) = (worker.pipeline(), Arc::clone(&worker.findings));
         cx.start.has_stops = cx.pipeline.notes().deadly().next().is_some();
         cx.start.has_doubt = own_exposure(cx).doubtful_upto > cx.start.highest_record;
@@ -478,6 +484,9 @@ impl<C: Caller> Engine<C> {
         if let Some((level, raise)) = self.levels.next_raise(&self.cx, now) {
             self.submit(Waiting::Raise(level), raise);
         }
+        if let Some(raise) = self.homes.tend(&self.cx, now, step.effects) {
+            self.submit(Waiting::Homes, raise);
+        }
         let own = Own {
             admission: &self.admission,
             log: &self.log,
@@ -635,6 +644,7 @@ impl<C: Caller> Engine<C> {
                 step.answer(caller, Answer::Reply(reply));
             }
             Some(Waiting::Raise(level)) => self.levels.on_raised(&self.cx, level, &reply, now),
+            Some(Waiting::Homes) => self.homes.on_raised(&reply),
             Some(Waiting::CatchUp) => step.emit(self.admission.relay.on_caught_up(request)),
             Some(Waiting::Abandoned) => {}
             None => match self.reads.trials.on_refused(request, reply) {

@@ -15,9 +15,9 @@ use plimsoll_core::limits::RECORD_BYTES_MAX;
 use plimsoll_core::query::{Query, ReadMode};
 use plimsoll_core::table::{Indexing, KeyType, RowError, Table, TableKey, range_of};
 use plimsoll_core::thunk::meter::Meter;
-use plimsoll_core::thunk::{Effects, QueryFn, Registry, Resolution};
+use plimsoll_core::thunk::{Effects, QueryFn, Registry};
 use plimsoll_core::time::Hlc;
-use plimsoll_core::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction};
+use plimsoll_core::transaction::{Abort, Footprint, ThunkId, Transaction};
 use plimsoll_protocol::node::Node;
 use plimsoll_protocol::node::check_size;
 
@@ -162,21 +162,6 @@ pub fn detail_of(abort: &Abort) -> Option<Datum> {
         return None;
     };
     codec::decode_strictly(&Value::new(codec::split_names(reason)?.1)).ok()
-}
-
-/// Takes those out of an outcome, also out of that of a resolve, for a client of 0.2.0.
-pub fn remove_detail(outcome: &mut Outcome) {
-    match outcome {
-        Outcome::Aborted(abort) => abort.remove_names(),
-        Outcome::Committed(output) => {
-            if codec::holds_annex(output.as_bytes())
-                && let Ok(Resolution::Aborted { effective, mut abort }) = codec::decode_value(output)
-            {
-                abort.remove_names();
-                *output = codec::encode_value(&Resolution::Aborted { effective, abort }).expect("it has only shrunk");
-            }
-        }
-    }
 }
 
 /// Fails for a range of one of the table's indexes.

@@ -5,22 +5,14 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::format::Format;
 use plimsoll_core::codec::{Decode, Encode, decode_plain, encode_plain};
 use plimsoll_core::id::{ClusterId, NodeId, StorageId};
 use plimsoll_core::thunk::Level;
+use plimsoll_store::StoreError;
 use plimsoll_store::disk::Disk;
-use plimsoll_store::{FORMAT_AT, StoreError};
 
-/// The latest format of a data directory.
-const FORMAT: u32 = format_of(Level::CURRENT);
-
-/// The format that the identity file states at a level. Formats differ only in the records that the
-/// log may hold.
-const fn format_of(level: Level) -> u32 {
-    level.number() - 1
-}
-
-const NAME: &str = FORMAT_AT.0;
+const NAME: &str = "identity";
 const MAGIC: [u8; 8] = *b"plimsoll";
 const BYTES: usize = 8 + 4 + 4 + 16 + 16 + 8;
 
@@ -45,7 +37,7 @@ impl Identity {
         Ok(Self::load_with_format(disk)?.map(|(identity, _)| identity))
     }
 
-    fn load_with_format(disk: &dyn Disk) -> Result<Option<(Self, u32)>, StoreError> {
+    fn load_with_format(disk: &dyn Disk) -> Result<Option<(Self, Format)>, StoreError> {
         let failed = |action| move |error| StoreError::of_medium(disk, NAME, action, error);
         let names = disk.names().map_err(failed("list"))?;
         if !names.iter().any(|name| name == NAME) {
@@ -72,13 +64,8 @@ impl Identity {
         if bytes[..8] != MAGIC || xxh3_64(&bytes[..BYTES - 8]).to_le_bytes() != bytes[BYTES - 8..] {
             return Err(damaged("checksum mismatch"));
         }
-        if word(FORMAT_AT.1) > FORMAT {
-            return Err(StoreError::Future {
-                file: format!("{}/{NAME}", disk.path()),
-                found: word(FORMAT_AT.1),
-                known: FORMAT,
-            });
-        }
+        let format = Format(word(8));
+        format.check_known(format!("{}/{NAME}", disk.path()))?;
         if length != BYTES as u64 {
             return Err(damaged("it has the wrong length for an identity file"));
         }
@@ -87,48 +74,42 @@ impl Identity {
             node: NodeId::new(word(12)),
             storage: StorageId::new(wide(32)),
         };
-        Ok(Some((identity, word(FORMAT_AT.1))))
+        Ok(Some((identity, format)))
     }
 
     /// Creates a storage of this identity, durably. There must be none on `disk` yet.
     pub fn create(self, disk: &dyn Disk) -> Result<(), StoreError> {
-        self.write(disk, format_of(Level::OLDEST))
+        self.write(disk, Format::of(Level::OLDEST))
     }
 
-    /// Gives the storage on `disk` the latest format, durably. Earlier releases refuse it then.
+    /// The format of the storage on `disk`. Returns `None` if there is no storage.
     ///
     /// # Errors
     ///
-    /// The same as for [`Identity::load`]. The storage has its old format or the new one.
-    pub fn raise_format(disk: &dyn Disk) -> Result<(), StoreError> {
-        Self::raise_level(disk, Level::CURRENT)
+    /// The same as for [`Identity::load`].
+    pub fn format(disk: &dyn Disk) -> Result<Option<Format>, StoreError> {
+        Ok(Self::load_with_format(disk)?.map(|(_, format)| format))
     }
 
-    /// The same for the format of `level`, unless the storage has a later one.
-    pub(crate) fn raise_level(disk: &dyn Disk, level: Level) -> Result<(), StoreError> {
-        if level > Level::CURRENT {
-            return Err(StoreError::Future {
-                file: disk.path(),
-                found: format_of(level),
-                known: FORMAT,
-            });
-        }
+    /// Gives the storage on `disk` this format, durably, unless it has a later one. Releases that
+    /// do not know the format refuse the storage from then on.
+    ///
+    /// # Errors
+    ///
+    /// This release does not know the format, or the file cannot be read or replaced. The storage
+    /// has its old format or the new one.
+    pub fn raise_format(disk: &dyn Disk, format: Format) -> Result<(), StoreError> {
+        format.check_known(disk.path())?;
         match Self::load_with_format(disk)? {
-            Some((identity, format)) if format < format_of(level) => identity.write(disk, format_of(level)),
+            Some((identity, found)) if found < format => identity.write(disk, format),
             _ => Ok(()),
         }
     }
 
-    /// The level whose format the storage on `disk` has, if that can be read.
-    pub(super) fn level(disk: &dyn Disk) -> Option<Level> {
-        let (_, format) = Self::load_with_format(disk).ok()??;
-        Level::OLDEST.above().find(|level| format_of(*level) == format)
-    }
-
-    fn write(self, disk: &dyn Disk, format: u32) -> Result<(), StoreError> {
+    fn write(self, disk: &dyn Disk, format: Format) -> Result<(), StoreError> {
         let mut bytes = Vec::with_capacity(BYTES);
         bytes.extend_from_slice(&MAGIC);
-        bytes.extend_from_slice(&format.to_le_bytes());
+        bytes.extend_from_slice(&format.0.to_le_bytes());
         bytes.extend_from_slice(&self.node.number().to_le_bytes());
         bytes.extend_from_slice(&self.cluster.number().to_le_bytes());
         bytes.extend_from_slice(&self.storage.number().to_le_bytes());
@@ -221,6 +202,26 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_format_only_rises_and_a_crash_leaves_the_old_one_or_the_new_one() {
+        let (old, new) = (Format::of(Level::FLOOR), Format::of(Level::CURRENT));
+        let disk = SimulatedDisk::new(1);
+        OWN.create(&disk).expect("sound");
+        Identity::raise_format(&disk, old).expect("sound");
+        disk.record();
+        Identity::raise_format(&disk, new).expect("sound");
+        for moment in disk.recorded() {
+            let left = moment.crash(Crash::Random(moment.operations()));
+            let (identity, format) = Identity::load_with_format(&left).expect("sound").expect("it stays");
+            assert!(identity == OWN && [old, new].contains(&format), "{format:?}");
+        }
+        let disk = disk.crash(Crash::LoseAll);
+        Identity::raise_format(&disk, old).expect("sound");
+        let unknown = Identity::raise_format(&disk, Format(new.0 + 1));
+        assert!(matches!(unknown, Err(StoreError::Future { .. })), "{unknown:?}");
+        assert_eq!(Identity::format(&disk).expect("sound"), Some(new));
     }
 
     #[test]

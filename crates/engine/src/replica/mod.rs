@@ -7,9 +7,11 @@
 pub(crate) mod archive;
 mod deployed;
 mod divergence;
+mod format;
 mod genesis;
 mod identity;
 pub(crate) mod inspection;
+pub mod legacy;
 pub(crate) mod log;
 mod notes;
 pub(crate) mod partition;
@@ -24,6 +26,7 @@ mod state;
 
 pub use deployed::{Deployed, skipping, unjournalled};
 pub use divergence::Recent;
+pub use format::Format;
 pub use genesis::Genesis;
 pub use identity::Identity;
 pub use log::ReplicaLog;

@@ -24,6 +24,7 @@ mod file;
 
 use std::sync::Arc;
 
+use super::format::Format;
 use super::identity::Identity;
 use super::quarantine::{self, Quarantined};
 use crate::executor::Journal;
@@ -114,7 +115,7 @@ impl Notes {
             // After a power cut the file must not claim that this process has closed it.
             let _ = notes.file.as_ref().map(|file| file.sync().and_then(|()| disk.sync()));
         }
-        notes.level = Identity::level(&*disk);
+        notes.level = Identity::format(&*disk).ok().flatten().map(Format::level);
         notes.quarantined = quarantine::load(&*disk)?;
         notes.disk = Some(disk);
         Ok(notes)
@@ -187,9 +188,9 @@ impl Notes {
         }
     }
 
-    /// The level with which the data directory is marked. The cluster has at least that one.
+    /// The level at which the data directory lets its node run. The cluster has at least that one.
     pub(crate) fn level(&self) -> Level {
-        self.level.unwrap_or(Level::OLDEST)
+        self.level.unwrap_or(Level::OLDEST).or_floor()
     }
 
     /// Marks the data directory as one that releases below this level must not open.
@@ -198,7 +199,7 @@ impl Notes {
             return;
         };
         tracing::info!(folder = %disk.path(), %level, "every member supports this level, and the cluster uses it");
-        match Identity::raise_level(disk, level) {
+        match Identity::raise_format(disk, Format::of(level)) {
             Ok(()) => self.level = Some(level),
             Err(error) => {
                 tracing::warn!(%error, "cannot record the new level in the data directory; the next start will try again")

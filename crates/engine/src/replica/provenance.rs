@@ -10,13 +10,14 @@ use std::collections::BTreeSet;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::deployed::Deployed;
-use super::identity::{Identity, load_sealed, save_sealed};
+use super::identity::{load_sealed, save_sealed};
+use super::legacy::predates_provenance;
 use super::notes::Notes;
 use plimsoll_core::codec::encode_plain;
 use plimsoll_core::encoding::{Decode, Encode};
 use plimsoll_core::record::Header;
+use plimsoll_core::thunk::Registry;
 use plimsoll_core::thunk::build::Build;
-use plimsoll_core::thunk::{Level, Registry};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::Transaction;
 use plimsoll_store::StoreError;
@@ -106,7 +107,7 @@ impl Provenance {
 
     /// Whether the replica on `disk` was last opened by a release that kept no such file.
     pub fn is_of_earlier_release(&self, disk: &dyn Disk) -> bool {
-        self.program.is_none() && Identity::level(disk) < Some(Level::PROVENANCE)
+        self.program.is_none() && predates_provenance(disk)
     }
 
     /// Whether `build` gives a record the result that it had before.

@@ -63,8 +63,7 @@ impl Session {
             testimony,
             omits_entries,
         };
-        let speaks = self.speaks;
-        let respond = move |answer: Answer| encoded(testified.complete(answer.into()), speaks);
+        let respond = move |answer: Answer| encoded(testified.complete(answer.into()));
         // A node that testifies also serves, so the engine would have nothing to add.
         if let Some(answer) = testimony.and_then(|_| self.read_at_once(&request)) {
             duty.answer(respond(answer));

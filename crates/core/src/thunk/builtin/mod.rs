@@ -28,7 +28,7 @@ pub use plain::{Delete, Get, Put};
 pub use write::{Entry, Expected, Intent, Write, Written};
 
 use super::level::Raise;
-use super::{Guarded, Refuse, Registry, RegistryError, Reserve, Resolve, RunFailed};
+use super::{Guarded, Refuse, Registry, RegistryError, Reserve, Resolve, RunFailed, legacy};
 use crate::feed::{Advance, GroupAdvance};
 use crate::record::Declaration;
 use crate::table::deletion::DeleteLater;
@@ -51,9 +51,8 @@ pub fn register_builtins(registry: &mut Registry) -> Result<(), RegistryError> {
     registry.add::<Resolve>()?;
     registry.add::<Guarded>()?.add::<Refuse>()?.add::<Reserve>()?;
     registry.add::<Declaration>()?;
-    // A log may hold the record of any level.
-    registry.add::<Raise<3>>()?.add::<Raise<4>>()?;
-    registry.add::<Raise<5>>()?.add::<Raise<6>>()?;
+    legacy::register_raises(registry)?;
+    registry.add::<Raise<7>>()?;
     registry.add::<DeleteLater>()?;
     registry.add::<DeleteRange>()?.add::<Restoring>()?.add::<RunFailed>()?;
     registry.add::<DeleteRanges>()?.add::<Collect>()?.add::<Administer>()?;

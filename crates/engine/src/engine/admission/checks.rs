@@ -1,17 +1,16 @@
 //! The reasons for which the engine refuses a call that the host would take.
 
 use super::claims::needs_claims;
-use super::homes::is_by_id;
 use super::resources::Resources;
 use super::vitals::Vitals;
 use crate::engine::call::Call;
 use crate::engine::context::Context;
+use crate::engine::legacy::homes::is_by_id;
 use crate::engine::state::snapshot::is_of_data;
-use plimsoll_core::codec::Annexed;
 use plimsoll_core::limits::ID_AHEAD_MAX;
 use plimsoll_core::record::{Header, Submitted};
+use plimsoll_core::thunk::Resolve;
 use plimsoll_core::thunk::job::MAINTENANCE_PREFIX;
-use plimsoll_core::thunk::{Level, Order, RESERVED_PREFIX, Registry, Resolve, Wrapped};
 use plimsoll_core::time::Now;
 use plimsoll_core::transaction::Transaction;
 use plimsoll_protocol::{ReadMode, Refusal};
@@ -25,7 +24,6 @@ pub(crate) fn check<C>(
     vitals: &Vitals,
     now: Now,
 ) -> Result<(), Refusal> {
-    check_level(cx, call, now)?;
     let needs_current_replica = match call {
         Call::Submit { .. } => !resources.is_log_full(),
         Call::Read { mode, .. } | Call::DryRun { mode, .. } => *mode == ReadMode::Strict,
@@ -37,16 +35,12 @@ pub(crate) fn check<C>(
     check_build(cx, call)?;
     check_not_internal(cx, call)?;
     check_fence(cx, call)?;
-    let not_with_groups = |what: &'static str| Err(Refusal::NotWithGroups { what: what.into() });
     match call {
         Call::DryRun { transaction, .. } if cx.host.is_divided && Resolve::is(&transaction.thunk) => {
-            not_with_groups("a dry run of a resolve")
+            let what = "a dry run of a resolve".into();
+            Err(Refusal::NotWithGroups { what })
         }
-        Call::Submit { transaction, .. } if needs_claims(cx, transaction) => match cx.level() >= Level::CLAIMS {
-            true => Ok(()),
-            // Its handle then discovers the keys.
-            false => not_with_groups("a transaction that is open in all groups"),
-        },
+        Call::Submit { transaction, .. } if needs_claims(cx, transaction) => Ok(()),
         Call::Submit { transaction, .. } if cx.host.is_divided && lacks_home(cx, transaction, now) => {
             Err(Refusal::Behind { node: cx.id() })
         }
@@ -70,43 +64,6 @@ fn lacks_home(cx: &Context, transaction: &Transaction, now: Now) -> bool {
     is_by_id(cx, transaction.id).is_none()
         && transaction.id.unix_millis() <= cx.root.time(now).unix_millis() + ID_AHEAD_MAX.as_millis() as u64
         && Header::of(transaction).call.is_declared_by_program()
-}
-
-/// Refuses what the cluster's level does not have yet. Handles then submit the transaction as the
-/// release of that level did.
-fn check_level(cx: &Context, call: &Call, now: Now) -> Result<(), Refusal> {
-    let Call::Submit { transaction, .. } = call else {
-        return Ok(());
-    };
-    let (level, outer) = (cx.level(), &transaction.thunk);
-    let thunk = if level < Level::WRAPPER && Wrapped::is(outer) || level < Level::ORDERS && Order::is_given_by(outer) {
-        outer.clone()
-    } else if level < Level::CURRENT && Registry::is_newer_than(level, &transaction.submitted_thunk()) {
-        transaction.submitted_thunk()
-    } else if level < Level::SCHEMAS {
-        return check_positional(cx, transaction);
-    } else {
-        return Ok(());
-    };
-    let nodes = cx.root.lacking(&thunk, now.monotonic);
-    Err(Refusal::Lacking { thunk, nodes })
-}
-
-/// Refuses arguments that can only be read by name. A member of a release below level 4 might abort
-/// a call that the others commit.
-#[cold]
-fn check_positional(cx: &Context, transaction: &Transaction) -> Result<(), Refusal> {
-    let call = Submitted::parse(&transaction.thunk, &transaction.arguments);
-    let (thunk, arguments) = (&call.thunk, call.arguments());
-    let is_named = !thunk.name.starts_with(RESERVED_PREFIX) && Annexed::of(arguments.as_bytes()).is_some();
-    if !is_named || cx.registry.by_position(thunk, &arguments).is_some() {
-        return Ok(());
-    }
-    let reason = format!(
-        "the arguments of thunk {thunk} need the names of their fields, as with serde's `tag`, `flatten` and \
-         `skip_serializing_if`, which the cluster's level does not allow; upgrade every member first"
-    );
-    Err(Refusal::NotAdmitted { node: cx.id(), reason })
 }
 
 /// Refuses a client's call of an internal thunk. Every call of a handle or a connection passes

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::contention::Contention;
 use super::fetching::Fetching;
-use super::homes::is_by_id;
 use crate::engine::call::Answer;
 use crate::engine::context::Context;
+use crate::engine::legacy::homes::is_by_id;
 use plimsoll_core::groups::{Claim, Claims, Layout, Lesson};
 use plimsoll_core::id::RequestId;
 use plimsoll_core::key::Key;
@@ -130,12 +130,12 @@ impl Claiming {
             self.due.push_back(request);
             return None;
         }
-        if Resolve::is(&transaction.thunk) && cx.level() >= Level::RESOLVES_AFTER_RESTORE {
+        if Resolve::is(&transaction.thunk) {
             transaction.footprint = transaction.footprint.read(Restoring::key());
             return Some(transaction);
         }
         // Built-in thunks are alike in all builds, and their records hold what they write.
-        if cx.level() >= Level::CLAIMS && submitted.is_declared_by_program() {
+        if submitted.is_declared_by_program() {
             let (layout, mut chain) = (cx.host.layout(), None);
             if is_by_id(cx, transaction.id) == Some(true) {
                 layout.mark_home(&mut transaction);

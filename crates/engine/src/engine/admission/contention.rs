@@ -13,7 +13,6 @@ use crate::engine::context::Context;
 use plimsoll_core::groups::{GroupSet, Layout};
 use plimsoll_core::id::GroupId;
 use plimsoll_core::key::Key;
-use plimsoll_core::thunk::Level;
 use plimsoll_core::time::Monotonic;
 use plimsoll_core::transaction::Footprint;
 
@@ -86,7 +85,7 @@ impl Contention {
     /// Counts a call that touches these keys. Returns the group that should run it, if it is hot.
     pub(super) fn runner(&mut self, cx: &Context, touched: &Footprint) -> Option<GroupId> {
         let layout = cx.host.layout();
-        if !layout.is_spread() || !touched.ranges.is_empty() || cx.level() < Level::START_VALUES {
+        if !layout.is_spread() || !touched.ranges.is_empty() {
             return None;
         }
         self.turn(cx);

@@ -5,7 +5,6 @@ mod checks;
 pub(crate) mod claims;
 mod contention;
 mod fetching;
-pub(crate) mod homes;
 pub(crate) mod relay;
 pub(crate) mod resources;
 pub(crate) mod retries;
@@ -18,7 +17,6 @@ use super::log::durability::Durability;
 use super::messages::Effect;
 use super::quota::gate::Gate;
 use claims::Claiming;
-use homes::Homes;
 use plimsoll_core::id::{GroupId, RequestId};
 use plimsoll_core::time::{Monotonic, Now};
 use plimsoll_core::transaction::Transaction;
@@ -36,7 +34,6 @@ pub(crate) struct Admission<C> {
     pub(crate) relay: Relay<C>,
     pub(crate) claiming: Claiming,
     pub(crate) retries: Retries,
-    homes: Homes,
 }
 
 impl<C: Caller> Admission<C> {
@@ -47,7 +44,6 @@ impl<C: Caller> Admission<C> {
             relay: Relay::new(),
             claiming: Claiming::default(),
             retries: Retries::default(),
-            homes: Homes::default(),
         }
     }
 
@@ -128,6 +124,5 @@ impl<C: Caller> Admission<C> {
             self.resources.refuse_until(now.monotonic, &refusal, effects);
         }
         self.relay.expire(now.monotonic, effects);
-        self.homes.tend(cx, now, effects);
     }
 }

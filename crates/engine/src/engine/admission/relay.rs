@@ -13,7 +13,6 @@ use crate::engine::context::Context;
 use crate::engine::messages::{Effect, Relayed};
 use crate::engine::quota::gate::Ticket;
 use plimsoll_core::id::{GroupId, NodeId, RequestId};
-use plimsoll_core::thunk::Level;
 use plimsoll_core::time::Monotonic;
 use plimsoll_protocol::host::HostInput;
 use plimsoll_protocol::{Doubt, Input, Query, ReadMode, Refusal, Reply};
@@ -145,7 +144,7 @@ fn nearest_coordinator(cx: &Context, now: Monotonic) -> Option<NodeId> {
                 || group != GroupId::ROOT && !cx.host.is_available(group, &cx.root, now)
         })
     };
-    if coordinates(cx.id()) || cx.level() < Level::SCHEMAS {
+    if coordinates(cx.id()) {
         return None;
     }
     cx.root.check_serves().and(cx.root.check_takes(now)).ok()?;

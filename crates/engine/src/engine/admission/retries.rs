@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::homes::is_by_id;
 use crate::engine::context::Context;
+use crate::engine::legacy::homes::is_by_id;
 use crate::engine::reader::inquiry::{Finding, Inquiry};
 use crate::executor::{Known, is_repetition};
 use plimsoll_core::codec;
@@ -18,7 +18,6 @@ use plimsoll_core::id::{GroupId, RequestId};
 use plimsoll_core::key::Value;
 use plimsoll_core::limits::ID_AHEAD_MAX;
 use plimsoll_core::record::Header;
-use plimsoll_core::thunk::Level;
 use plimsoll_core::time::{Hlc, Monotonic};
 use plimsoll_core::transaction::{Abort, Outcome, Settlement, Transaction};
 use plimsoll_protocol::host::HostInput;
@@ -72,7 +71,6 @@ impl Retries {
         cx.host.is_divided
             && !cx.host.layout().is_uniform()
             && is_by_id(cx, transaction.id) == Some(false)
-            && cx.level() >= Level::HOMES_BY_ID
             && cx.active.is_some()
             && last_switch(cx).is_none_or(may_predate)
             && Header::of(transaction).call.is_declared_by_program()

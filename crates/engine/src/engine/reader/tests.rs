@@ -328,8 +328,6 @@ fn once_the_first_piece_of_a_snapshot_is_taken_all_that_may_be_under_way_are_sen
         );
     }
     let (shared, mut pieces) = (bench.worker.shared(), crate::engine::state::pieces::Pieces::default());
-    let may_push = &shared.pipeline().damage.may_push;
-    may_push.store(true, std::sync::atomic::Ordering::Relaxed);
     let mut serve = |bound, cursor| {
         let (epoch, above) = (plimsoll_core::id::Epoch::FIRST, Hlc::ZERO);
         let request = SnapshotRequest {

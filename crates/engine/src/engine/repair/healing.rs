@@ -32,9 +32,6 @@ const SNAPSHOT_AFTER: Duration = Duration::from_secs(2);
 /// Patches stay in memory and cost a round trip each. Beyond so many, a snapshot is fetched.
 const FLAWS_MAX: usize = 4_096;
 
-/// A snapshot of so many entries may need paged indexes before it tells its receiver the level.
-const LARGE_SNAPSHOT: u64 = 100_000;
-
 /// So many tasks may wait at the worker, and one more for each group. Further ones are dropped, and
 /// whoever needs them asks again.
 const TASKS_MAX: usize = 64;
@@ -155,11 +152,6 @@ impl Healing {
             self.give_worker(cx, group, HealingTask::Flush, effects);
         } else if (condition.flaws > FLAWS_MAX || condition.is_beyond_patches) && !peers.is_empty() {
             self.give_worker(cx, group, HealingTask::GiveUp, effects);
-        }
-        if condition.received.is_some_and(|(_, entries)| entries >= LARGE_SNAPSHOT) && !cx.findings.may_divide_runs() {
-            peers
-                .iter()
-                .for_each(|peer| cx.send(*peer, PeerMessage::WantHomesSince, now, effects));
         }
         let is_overdue = now.monotonic.since(replica.blocked_since) >= SNAPSHOT_AFTER;
         let overdue = condition.blocked.filter(|_| is_overdue);

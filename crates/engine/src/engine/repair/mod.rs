@@ -24,7 +24,6 @@ use catch_up::CatchUp;
 use healing::Healing;
 use plimsoll_core::id::{GroupId, NodeId};
 use plimsoll_core::limits::APPEND_BYTES_MAX;
-use plimsoll_core::thunk::Level;
 use plimsoll_core::time::{Monotonic, Now};
 use plimsoll_protocol::message::Fetch;
 use retention::Retention;
@@ -153,9 +152,6 @@ impl Repair {
     ) -> Option<String> {
         let (damage, at) = (cx.damage(), now.monotonic);
         damage.archive()?;
-        if !damage.may_push.load(Ordering::Relaxed) && cx.level() >= Level::PIPELINED_SNAPSHOTS {
-            damage.may_push.store(true, Ordering::Relaxed);
-        }
         if std::mem::take(&mut self.has_news) || gate.wants_scrub.load(Ordering::Acquire) {
             self.show(cx, gate, at);
         }

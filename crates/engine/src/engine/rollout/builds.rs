@@ -10,7 +10,7 @@ use std::time::Duration;
 use bincode::{Decode, Encode};
 
 use super::takeover::{Takeover, may_declare_tables};
-use super::trusting::{Trusting, names_trust};
+use super::trusting::Trusting;
 use crate::engine::context::Context;
 use crate::engine::messages::Effect;
 use crate::engine::peer::PeerMessage;
@@ -23,7 +23,6 @@ use plimsoll_core::quorum::majority;
 use plimsoll_core::record::Submitted;
 use plimsoll_core::record::marks::Marked;
 use plimsoll_core::record::stamp;
-use plimsoll_core::thunk::Level;
 use plimsoll_core::thunk::build::{self, Active, Build};
 use plimsoll_core::thunk::job::MAINTENANCE_PREFIX;
 use plimsoll_core::time::{Hlc, Monotonic, Now};
@@ -106,10 +105,8 @@ impl Builds {
         Marked::take(&mut transaction.footprint);
         let is_switch = build::is_switch(&transaction.thunk);
         let is_bound = is_switch || cx.active.is_some();
-        // An upgraded cluster marks no call before its first switch, since a node that has yet to
-        // learn of the level would repeat an id with another content.
         if let Some(build) = cx.registry.build().or(cx.active_build())
-            && (is_bound || cx.first_level >= Level::SCHEMAS)
+            && (is_bound || cx.origin.marks_every_call())
             && let call = Submitted::parse(&transaction.thunk, &transaction.arguments)
             && (is_switch || call.is_of_program())
         {
@@ -260,7 +257,7 @@ impl Builds {
             return None;
         }
         let layout = cx.host.layout();
-        if self.rules == Rules::Untried && layout.seating().is_some() && cx.level() >= Level::LATE_RULES {
+        if self.rules == Rules::Untried && layout.seating().is_some() {
             let sets = lacking_rules(&cx.registry, layout.map());
             if !sets.is_empty() {
                 self.rules = Rules::UnderWay;
@@ -274,12 +271,9 @@ impl Builds {
             switches: cx.switches() + 1,
             thunks: cx.registry.described(cx.active.as_deref()),
         };
-        // A node of 0.3.0 would take these for thunks of the program.
-        if names_trust(cx) {
-            // The node's own declaration may still be waiting for its stamp.
-            let all = cx.registry.ids();
-            active.list_tables(all.filter(|thunk| thunk.name.starts_with(MAINTENANCE_PREFIX)));
-        }
+        // The node's own declaration may still be waiting for its stamp.
+        let all = cx.registry.ids();
+        active.list_tables(all.filter(|thunk| thunk.name.starts_with(MAINTENANCE_PREFIX)));
         Some(SwitchStep::Submit(Transaction {
             id: cx.own_id(seed.as_flattened(), now),
             thunk: build::switch(),
@@ -365,7 +359,7 @@ impl Rollout {
 /// one that is active.
 fn should_take_over(cx: &Context, takeover: &Takeover, own: Build, now: Monotonic) -> bool {
     let active = cx.active_build();
-    if active == Some(own) || !cx.root.is_member() || cx.level() < Level::SCHEMAS {
+    if active == Some(own) || !cx.root.is_member() {
         return false;
     }
     let members = cx.root.all_members();
@@ -378,16 +372,14 @@ fn should_take_over(cx: &Context, takeover: &Takeover, own: Build, now: Monotoni
         None => count(own) >= majority(members.len()) && cx.registry.has_program(),
     };
     let fills_vacancy = takeover.is_due(cx) && (active.is_some() || cx.registry.has_program());
-    (outnumbers || fills_vacancy) && cx.can_serve(own, now) && (!names_trust(cx) || may_declare_tables(cx, cx.id()))
+    (outnumbers || fills_vacancy) && cx.can_serve(own, now) && may_declare_tables(cx, cx.id())
 }
 
 /// Whether a build can run calls although it has no majority.
 fn may_serve_alone(cx: &Context, build: Build) -> bool {
     let has_it = |member: &NodeId| cx.root.build_of(*member) == Some(build);
-    names_trust(cx)
-        && cx
-            .owners()
-            .all(|(_, node)| node.membership().members.iter().any(has_it))
+    cx.owners()
+        .all(|(_, node)| node.membership().members.iter().any(has_it))
 }
 
 /// Whether the count for `own` may rest on declarations that members have replaced. A node that was

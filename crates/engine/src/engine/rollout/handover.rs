@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::trusting::names_trust;
 use crate::engine::call::Answer;
 use crate::engine::context::Context;
 use crate::engine::messages::Effect;
@@ -61,7 +60,7 @@ impl<C> Handover<C> {
     /// Asks the members of its build to trust it no longer, if a group has no majority of them
     /// without it. Returns whether it has run all records that they would otherwise run alone.
     fn gives_up_trust(&mut self, cx: &Context, now: Now, effects: &mut Vec<Effect<C>>) -> bool {
-        let (Some(own), true) = (cx.registry.build(), names_trust(cx) && !cx.follows(cx.id())) else {
+        let Some(own) = cx.registry.build().filter(|_| !cx.follows(cx.id())) else {
             return true;
         };
         let mut live = cx.live_members(now.monotonic);

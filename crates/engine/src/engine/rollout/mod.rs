@@ -25,7 +25,6 @@ use following::Following;
 use handover::Handover;
 use holding::Holding;
 use plimsoll_core::id::NodeId;
-use plimsoll_core::thunk::Level;
 use plimsoll_core::time::{Hlc, Monotonic, Now, Timestamp};
 use plimsoll_protocol::node::Standing;
 use plimsoll_protocol::{Change, ChangeError};
@@ -118,9 +117,7 @@ impl<C> Deploys<C> {
             return None;
         }
         // Only the nodes of a cluster have builds, and distances between them.
-        if cx.level() >= Level::LEADS {
-            cx.root.allow_lead();
-        }
+        cx.root.allow_lead();
         cx.note_silent_members(now.monotonic);
         self.fitness.poll(cx, &own, now, effects);
         self.stuck.poll(cx, &self.following, own.watchdog, now, effects);

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::following::{Following, own_exposure};
-use super::trusting::names_trust;
 use crate::engine::context::Context;
 use crate::engine::messages::Effect;
 use crate::engine::peer::DeployMessage;
@@ -80,7 +79,7 @@ impl Poison {
 /// The calls of the program before which groups here have stopped, because they have crashed
 /// earlier processes or were still running when those were stopped.
 fn own_stops(cx: &Context) -> impl Iterator<Item = (GroupId, (Timestamp, Build))> {
-    cx.owners().filter(|_| names_trust(cx)).filter_map(|(group, node)| {
+    cx.owners().filter_map(|(group, node)| {
         let at = node.stands_before()?.at;
         let header = Header::of(node.transaction_at(at)?);
         let is_call = header.call.is_of_program() && cx.runs_in(group, at, header.transaction);
@@ -94,7 +93,7 @@ fn own_stops(cx: &Context) -> impl Iterator<Item = (GroupId, (Timestamp, Build))
 pub(super) fn pardon_slow_records(cx: &mut Context) {
     let has_ended_elsewhere = |(_, node): (GroupId, &Node)| {
         let at = node.stands_before().filter(|stop| stop.is_registered)?.at;
-        let is_copied = names_trust(cx) && Build::of(node.transaction_at(at)?).is_some();
+        let is_copied = Build::of(node.transaction_at(at)?).is_some();
         let was_slow = !is_copied && !cx.pipeline.notes().has_crashed_in(at);
         (was_slow && node.others_evaluated() >= Some(at.hlc)).then_some(at)
     };

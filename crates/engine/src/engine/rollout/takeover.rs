@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::trusting::names_trust;
 use crate::engine::context::Context;
 use crate::engine::messages::Effect;
 use crate::engine::peer::{DeployMessage, Vacancy};
@@ -39,7 +38,7 @@ impl Takeover {
         self.reports.retain(|member, (vacancy, at)| {
             members.contains(member) && vacancy.switches == switches && now.monotonic.since(*at) < REPORT_HOLDS
         });
-        if !names_trust(cx) || !cx.root.is_member() || !is_vacant(cx, now.monotonic) {
+        if !cx.root.is_member() || !is_vacant(cx, now.monotonic) {
             self.vacant_since = None;
             return;
         }

@@ -9,17 +9,11 @@ use crate::engine::peer::DeployMessage;
 use plimsoll_core::id::{GroupId, NodeId};
 use plimsoll_core::quorum::majority;
 use plimsoll_core::record::Trusted;
-use plimsoll_core::thunk::Level;
 use plimsoll_core::thunk::build::Build;
 use plimsoll_core::time::{Hlc, Monotonic, Now};
 
 /// A member that has said that it stops is gone by then, or has started again.
 const LEAVING_FOR: Duration = Duration::from_secs(2);
-
-/// Whether records of this cluster say whom they trust.
-pub(super) fn names_trust(cx: &Context) -> bool {
-    cx.level() >= Level::TRUST
-}
 
 #[derive(Debug, Default)]
 pub(crate) struct Trusting {
@@ -33,7 +27,7 @@ impl Trusting {
     /// Trusts the live members, if those with this node's build are a majority. After any failure
     /// that leaves a majority, one of these can then run the call.
     pub(super) fn review(&mut self, cx: &mut Context, now: Monotonic) {
-        let (Some(own), true) = (cx.registry.build(), names_trust(cx)) else {
+        let Some(own) = cx.registry.build() else {
             return;
         };
         self.leaving.retain(|_, said_at| now.since(*said_at) < LEAVING_FOR);

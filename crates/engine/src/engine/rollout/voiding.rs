@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use super::consent::{consents_to, suffices};
 use super::following::{Following, Wanted, own_exposure};
-use super::trusting::names_trust;
 use crate::engine::context::Context;
 use crate::engine::messages::{Effect, Work};
 use crate::engine::peer::Exposure;
@@ -75,7 +74,7 @@ impl Voids {
         if std::mem::replace(&mut self.judged, skip) != skip {
             // A follower cannot run a record, so it judges a skip like a voiding.
             let is_followed = |at: &Timestamp| {
-                let record = cx.transaction_at(*at).filter(|_| names_trust(cx));
+                let record = cx.transaction_at(*at);
                 record.is_some_and(|record| cx.registry.foreign(record).is_some())
             };
             let asked = cx

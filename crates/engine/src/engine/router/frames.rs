@@ -1,9 +1,9 @@
 //! Routes what a peer has sent to the host and to the parts of the engine.
 
 use super::Engine;
-use crate::engine::admission::homes::Homes;
 use crate::engine::call::Caller;
 use crate::engine::context::Step;
+use crate::engine::legacy::homes::Homes;
 use crate::engine::messages::Effect;
 use crate::engine::peer::{Frame, PeerMessage};
 use plimsoll_core::id::NodeId;

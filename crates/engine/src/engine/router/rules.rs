@@ -8,8 +8,7 @@ use crate::engine::callers::Waiting;
 use crate::engine::context::Step;
 use crate::engine::messages::Effect;
 use plimsoll_core::groups::implied::with_local_indexes;
-use plimsoll_core::groups::{Layout, Rule, SeatingError};
-use plimsoll_core::thunk::Level;
+use plimsoll_core::groups::{Layout, Rule};
 use plimsoll_protocol::host::HostInput;
 use plimsoll_protocol::{ChangeError, Input, Refusal, Reply};
 
@@ -22,14 +21,7 @@ impl<C: Caller> Engine<C> {
 
     pub(super) fn place(&mut self, step: &mut Step<'_, C>, waiting: Waiting<C>, sets: Vec<Vec<Rule>>) {
         let (request, cx) = (self.callers.wait(&mut self.cx, waiting), &mut self.cx);
-        let begun = match cx.level() >= Level::LATE_RULES {
-            true => cx.host.place(&cx.root, request, sets, step.now.monotonic),
-            false => Err(SeatingError::NotPlaced(format!(
-                "they need level {}; upgrade every member first",
-                Level::LATE_RULES.number()
-            ))),
-        };
-        if let Err(error) = begun {
+        if let Err(error) = cx.host.place(&cx.root, request, sets, step.now.monotonic) {
             self.on_reply(step, request, Reply::Refused(ChangeError::from(error).into()));
         }
     }

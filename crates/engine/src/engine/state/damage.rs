@@ -37,8 +37,6 @@ pub(crate) struct Damage {
     /// The log, and the alarm that a read raises when it meets damage. Without them nothing heals,
     /// and damage is fatal.
     pub(crate) stores: OnceLock<(Arc<Archive>, Arc<AtomicBool>)>,
-    /// Whether every member takes several pieces of a snapshot at a time.
-    pub(crate) may_push: AtomicBool,
 }
 
 impl Damage {

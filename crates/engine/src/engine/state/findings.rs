@@ -17,8 +17,10 @@ use plimsoll_core::transaction::ThunkId;
 pub(crate) struct Findings {
     /// The number of the highest level that the cluster is known to have, or 0.
     level: AtomicU32,
-    /// The time of the record that has raised the cluster to [`Level::HOMES_BY_ID`].
+    /// The time of the record from which on calls have their homes by id, and whether the engine
+    /// needs it.
     pub(crate) homes_by_id_since: OnceLock<Hlc>,
+    needs_homes_by_id: AtomicBool,
     suspects: Mutex<BTreeSet<ThunkId>>,
     /// The schedule of each group here that has one, and whether there is any.
     outlooks: Mutex<BTreeMap<GroupId, Outlook>>,
@@ -51,14 +53,18 @@ impl Findings {
         self.applied.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
+    /// The level at which this node runs (M-1).
     pub(crate) fn level(&self) -> Level {
-        Level::new(self.level.load(Ordering::Relaxed)).max(Level::OLDEST)
+        Level::new(self.level.load(Ordering::Relaxed)).or_floor()
     }
 
-    /// Whether no node can return to a release that reads only plain runs. A node that waits for
-    /// its first snapshot learns that from a peer.
-    pub(crate) fn may_divide_runs(&self) -> bool {
-        self.level() >= Level::DIVIDED_RUNS || self.homes_by_id_since.get().is_some()
+    /// Has the worker watch for the record from which on calls have their homes by id.
+    pub(crate) fn await_homes_by_id(&self) {
+        self.needs_homes_by_id.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn awaits_homes_by_id(&self) -> bool {
+        self.needs_homes_by_id.load(Ordering::Relaxed) && self.homes_by_id_since.get().is_none()
     }
 
     pub(crate) fn raise_to(&self, level: Level) {

@@ -4,7 +4,6 @@
 //! takes each request as the acknowledgement of what lies before it.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::Ordering;
 
 use super::shared::Shared;
 use crate::executor::Chunk;
@@ -52,7 +51,7 @@ impl Pieces {
         match flight.sent.iter().chain(&flight.next).position(|start| *start == asked) {
             // It is lost or slow. The receiver keeps those behind it.
             Some(0) if flight.sent.len() > 1 => return Ok(Vec::from_iter(read(asked)?)),
-            Some(taken @ 1..) if damage.may_push.load(Ordering::Relaxed) => {
+            Some(taken @ 1..) => {
                 flight.sent.drain(..taken);
                 flight.window = PIECES_IN_FLIGHT;
             }

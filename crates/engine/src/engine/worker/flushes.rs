@@ -121,7 +121,6 @@ impl<S: ReplicaState> Worker<S> {
         let (mut flush, behind) = (is_possible.then(|| state.begin_flush(bytes))??, flushes.behind);
         (replica.flush_begun, replica.has_records, flushes.under_way) = ((upto, effort), false, Some(group));
         drop(state);
-        replica.heed_level(&self.findings);
         replica.healing.wants_flush = false;
         self.shared.pipeline().journal().seal();
         let mut restating = self.restating();

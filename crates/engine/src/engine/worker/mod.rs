@@ -23,6 +23,7 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::{Arc, PoisonError};
 
+use super::legacy::HOMES_BY_ID;
 use super::messages::{Done, Prices, Question, Report, Task, Work};
 use super::policy::Policy;
 use super::quota::budget::Budget;
@@ -187,8 +188,8 @@ impl<S: ReplicaState> Worker<S> {
             let mut states = self.states();
             states.find_map(|(_, state)| Some(state.executor().versions().get(&key, last)?.timestamp.hlc))
         };
-        if (has_new_state || self.findings.level() < Level::HOMES_BY_ID)
-            && let Some(at) = reached_at(&Level::HOMES_BY_ID)
+        if (has_new_state || self.findings.awaits_homes_by_id())
+            && let Some(at) = reached_at(&HOMES_BY_ID)
         {
             self.findings.homes_by_id_since.get_or_init(|| at);
         }
@@ -293,7 +294,6 @@ impl<S: ReplicaState> Worker<S> {
         let (root, is_snapshot) = (self.shared(), matches!(task, Task::Restore(_)));
         if let Task::AddChunk(_) = task {
             self.is_ailing |= root.pipeline().damage.alarm().is_some();
-            self.replicas[&group].heed_level(&self.findings);
         }
         // The root group's versions rest only on the entries of the batches that it has applied.
         if group != GroupId::ROOT {

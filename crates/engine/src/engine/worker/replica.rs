@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use super::held::{self, Held};
 use super::helper;
-use crate::engine::state::findings::Findings;
 use crate::engine::state::pages::part_of;
 use crate::engine::state::pieces::Pieces;
 use crate::engine::state::published::Publisher;
@@ -134,14 +133,6 @@ impl<S: ReplicaState> Replica<S> {
 
     pub(super) fn flushed(&self) -> Hlc {
         self.shared.read().executor().versions().flushed()
-    }
-
-    /// Lets the versions use the files that the cluster's level allows.
-    pub(super) fn heed_level(&self, findings: &Findings) {
-        if let Some(state) = self.shared.read().on_disk().filter(|_| findings.may_divide_runs()) {
-            state.versions().allow_dividing();
-            state.versions().allow_compressing();
-        }
     }
 
     fn add(&mut self, batch: Arc<Batch>, void: &[Timestamp], behind: SyncMark) {

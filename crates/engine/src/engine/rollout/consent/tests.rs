@@ -50,7 +50,13 @@ fn context(shape: Shape, log: Vec<LogEntry>) -> Context {
         Shape::Whole(first) => Host::undivided(config(node(1)), first, Some(restart)),
         Shape::Groups(layout) => Host::new(&config(node(1)), layout, Some(restart)),
     };
-    let mut cx = Context::new(host, root, Monotonic(0), Hlc::ZERO);
+    let mut cx = Context::new(
+        host,
+        root,
+        crate::engine::legacy::Origin::of(config(node(1)).genesis),
+        Monotonic(0),
+        Hlc::ZERO,
+    );
     let notes = Notes::with_journal(Arc::new(SimulatedDisk::new(1)), Hlc::ZERO, None, Hlc::ZERO).unwrap();
     cx.pipeline = Arc::new(Pipeline::new(Arc::default(), notes));
     Arc::make_mut(&mut cx.registry).set_build(1);

@@ -1,0 +1,12 @@
+//! Thunks that only the logs of earlier releases need.
+
+use super::level::Raise;
+use super::{Registry, RegistryError};
+
+/// Adds the raises up to the floor. Logs hold them, and a node of 0.5.0 expects its peers to
+/// declare them.
+pub(super) fn register_raises(registry: &mut Registry) -> Result<(), RegistryError> {
+    registry.add::<Raise<3>>()?.add::<Raise<4>>()?;
+    registry.add::<Raise<5>>()?.add::<Raise<6>>()?;
+    Ok(())
+}

@@ -1,0 +1,34 @@
+//! What a cluster that began below the floor must go on doing differently, because retries of its
+//! old calls have to be recognised.
+
+pub(crate) mod homes;
+
+use plimsoll_core::id::GenesisId;
+use plimsoll_core::thunk::Level;
+
+/// From this level on, calls are marked with their build.
+const BUILDS: Level = Level::new(4);
+
+/// From this level on, a call with declared keys has its home by its id.
+pub(crate) const HOMES_BY_ID: Level = Level::new(5);
+
+/// The level with which a cluster began.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Origin(Level);
+
+impl Origin {
+    pub(crate) fn of(genesis: GenesisId) -> Self {
+        Self(Level::at_genesis(genesis))
+    }
+
+    /// Whether calls are marked before the first switch too. An older cluster has logged calls
+    /// without a mark, and a marked retry of one would repeat its id with another content.
+    pub(crate) fn marks_every_call(self) -> bool {
+        self.0 >= BUILDS
+    }
+
+    /// Whether the cluster has never given a call its home by key.
+    fn has_only_homes_by_id(self) -> bool {
+        self.0 >= HOMES_BY_ID
+    }
+}

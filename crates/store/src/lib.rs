@@ -26,8 +26,6 @@ mod testing;
 mod touch;
 pub mod versions;
 
-pub use runs::compression::FORMAT_AT;
-
 pub use error::StoreError;
 pub use memory::{MemoryLog, MemoryVersions};
 pub use outcomes::OutcomeTable;

@@ -467,7 +467,7 @@ fn remove_versions(disk: &dyn Disk, place: usize) -> Result<(), StoreError> {
 }
 
 fn open_versions(disk: &Arc<dyn Disk>, place: usize, cache_bytes: usize) -> Result<DiskVersions, StoreError> {
-    DiskVersions::open_undivided(Arc::clone(disk), NAMES[place], cache_bytes)
+    DiskVersions::open(Arc::clone(disk), NAMES[place], cache_bytes)
 }
 
 impl ReplicaState for DiskState {

@@ -3,29 +3,11 @@
 
 use std::sync::Arc;
 
-use crate::disk::Disk;
 use plimsoll_core::limits::VALUE_BYTES_MAX;
 
 const IS_COMPRESSED: u32 = 1 << 31;
 /// No length makes a reader allocate more. Larger blocks stay plain.
 const CONTENT_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
-/// The first format of data directories that may have compressed blocks, which is that of level 4.
-const FIRST_FORMAT: u32 = 3;
-
-/// The file that names the format of a data directory, in the four bytes from this offset on.
-pub const FORMAT_AT: (&str, usize) = ("identity", 8);
-
-/// Whether releases that cannot decompress refuse this directory. Until then a node may return to
-/// one.
-pub(crate) fn is_allowed(disk: &dyn Disk) -> bool {
-    let ((name, offset), mut format) = (FORMAT_AT, [0; 4]);
-    disk.names().is_ok_and(|names| names.iter().any(|found| found == name))
-        && disk
-            .open(name)
-            .and_then(|file| file.read(offset as u64, &mut format))
-            .is_ok()
-        && u32::from_le_bytes(format) >= FIRST_FORMAT
-}
 
 /// Compresses the block that is the end of `buffer` from `start` on, if that saves a quarter.
 pub(super) fn compress(buffer: &mut Vec<u8>, start: usize) {

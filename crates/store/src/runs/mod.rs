@@ -9,7 +9,7 @@
 
 mod block;
 mod cache;
-pub(super) mod compression;
+mod compression;
 mod cursor;
 mod directory;
 mod erased;

@@ -45,13 +45,6 @@ impl From<FileEntry> for RunEntry {
     }
 }
 
-impl RunEntry {
-    /// Its file, if it is no more than one plain file.
-    pub(crate) fn as_plain(&self) -> Option<FileEntry> {
-        Some(self.parts.first()?.file).filter(|file| *self == Self::from(*file))
-    }
-}
-
 /// The rows of a file that belong to a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Part {

@@ -67,7 +67,7 @@ pub(crate) struct FileWriter {
     last: Vec<u8>,
     /// The cache that keeps its blocks for reads that come soon.
     cache: Option<Arc<BlockCache>>,
-    may_compress: bool,
+    compresses: bool,
     /// See [`Section::chains`], and the first block that begins with the last key or a later one.
     chains: Vec<Range<usize>>,
     chain_start: usize,
@@ -102,7 +102,7 @@ impl FileWriter {
             buffer: Vec::new(),
             last: Vec::new(),
             cache: None,
-            may_compress: false,
+            compresses: false,
             chains: Vec::new(),
             chain_start: 0,
             row_bytes: 0,
@@ -118,10 +118,11 @@ impl FileWriter {
         self
     }
 
-    /// Compresses the blocks that have rows of tables, if it may. Those repeat their descriptions
-    /// and links, while raw values may be anything.
-    pub(crate) fn compressing(self, may_compress: bool) -> Self {
-        Self { may_compress, ..self }
+    /// Compresses the blocks that have rows of tables. Those repeat their descriptions and links,
+    /// while raw values may be anything.
+    pub(crate) fn compressing(mut self) -> Self {
+        self.compresses = true;
+        self
     }
 
     /// Makes it a paged file, with at most so many keys in a section.
@@ -301,7 +302,7 @@ impl FileWriter {
         // deleted too soon to be worth the effort.
         let last = cut(&self.last).0;
         let copies_rows = last.starts_with(TRANSIENT_PREFIX) && block.len() >= 2 * BLOCK_BYTES;
-        if self.may_compress && (copies_rows || codec::table_in(last).is_some()) {
+        if self.compresses && (copies_rows || codec::table_in(last).is_some()) {
             compression::compress(&mut self.buffer, start);
         }
         let block = &self.buffer[start..];

@@ -170,7 +170,7 @@ fn write_versions(
         writing.next.versions.get(..1).unwrap_or_default(),
         writing.next.stored_bytes(),
     );
-    let geometry = writing.geometry.filter(|one| layer.bytes() >= one.kept_bytes(stored));
+    let geometry = Some(writing.geometry).filter(|one| layer.bytes() >= one.kept_bytes(stored));
     let cuts = geometry.map_or_else(Vec::new, |geometry| geometry.cuts(last_run, stored));
     let mut cuts = &cuts[..];
     let (mut written, mut name, mut versions) = (0, RowName::default(), Vec::new());

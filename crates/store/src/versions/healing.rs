@@ -55,7 +55,7 @@ impl ScrubStep {
 impl DiskVersions {
     /// Stands in for versions up to `bound` that cannot be opened. It touches no file.
     pub fn lost(disk: Arc<dyn Disk>, name: &str, bound: Hlc, why: StoreError) -> Result<Self, StoreError> {
-        let mut versions = Self::open_undivided(Arc::new(Untouched::empty(disk)), name, 0)?;
+        let mut versions = Self::open(Arc::new(Untouched::empty(disk)), name, 0)?;
         versions.evaluated = bound;
         versions.give_up(bound, why);
         Ok(versions)

@@ -26,7 +26,7 @@ use plimsoll_core::time::Hlc;
 /// [upgraded](super::upgrade). Runs of format 2 stay as they are until they are merged.
 pub(super) const FORMAT: u32 = 4;
 
-/// The format that is written while every run is one plain file, so that 0.3.0 can read them.
+/// The last format in which every run is one plain file.
 const PLAIN_FORMAT: u32 = 3;
 
 pub(super) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
@@ -49,14 +49,6 @@ pub(super) struct Contents {
     /// The runs of outcomes, newest first.
     pub(super) outcomes: Vec<RunEntry>,
     pub(super) erasures: Vec<Erasure>,
-}
-
-impl Contents {
-    /// The files of the versions and of the outcomes, if every run is one plain file.
-    pub(super) fn as_plain(&self) -> Option<[Vec<FileEntry>; 2]> {
-        let files = |runs: &[RunEntry]| runs.iter().map(RunEntry::as_plain).collect::<Option<_>>();
-        Some([files(&self.versions)?, files(&self.outcomes)?])
-    }
 }
 
 /// What was found in a database.
@@ -164,15 +156,11 @@ impl Manifest {
         transaction.set_quick_repair(true);
         write(&transaction)?;
         let mut table = transaction.open_table(META).map_err(|error| place.table(error))?;
-        let (format, [versions, outcomes]) = match contents.as_plain() {
-            Some(files) => (PLAIN_FORMAT, files.each_ref().map(encoded)),
-            None => (FORMAT, [&contents.versions, &contents.outcomes].map(encoded)),
-        };
         let rows = [
-            (FORMAT_ROW, format.to_be_bytes().to_vec()),
+            (FORMAT_ROW, FORMAT.to_be_bytes().to_vec()),
             (STATE_ROW, encoded(&contents.state)),
-            (VERSIONS_ROW, versions),
-            (OUTCOMES_ROW, outcomes),
+            (VERSIONS_ROW, encoded(&contents.versions)),
+            (OUTCOMES_ROW, encoded(&contents.outcomes)),
         ];
         for (name, bytes) in rows {
             table

@@ -46,12 +46,9 @@ impl Writing<'_> {
     /// Moves the files of these runs that need no rewriting into the oldest one. Returns the step
     /// that comes next, unless that has ended the merge.
     pub(super) fn step_of_merge(&mut self, runs: Range<usize>) -> Option<Step> {
-        let Some(geometry) = self.geometry else {
-            return Some(Step::new(runs, KeyRange::from(Key::default())));
-        };
         let (inputs, kept_bytes) = (
             self.next.versions[runs.clone()].to_vec(),
-            geometry.kept_bytes(self.next.stored_bytes()),
+            self.geometry.kept_bytes(self.next.stored_bytes()),
         );
         let is_kept = |part: &Part| {
             let keys = KeyRange::new(part.first.clone(), part.last().next());
@@ -86,7 +83,7 @@ impl Writing<'_> {
 
     /// Ends a step at the next cut, and lets it take a small file before its keys along.
     fn fitted(&self, mut step: Step) -> Step {
-        let Some(geometry) = self.geometry else { return step };
+        let geometry = self.geometry;
         let (runs, stored) = (&self.next.versions[step.runs.clone()], self.next.stored_bytes());
         let (cuts, parts) = (geometry.cuts(runs, stored), runs[runs.len() - 1].parts());
         let (earlier, later) = cuts.split_at(cuts.partition_point(|cut| *cut <= step.passes));
@@ -118,12 +115,11 @@ impl Writing<'_> {
         };
         let mut rows = Rows::without(&self.erased(), inputs, &bounds_of(&step.keys), Reading::Streamed)?;
         let (mut read, mut bytes, mut last_key) = (0, 0, None::<Key>);
+        let file_bytes = self.geometry.file_bytes;
         while let Some(row) = rows.peek() {
-            match (&last_key, &self.geometry) {
-                (Some(last), _) if last.as_bytes() != row.key() => break,
-                (None, Some(one))
-                    if bytes / FILES_READ_MAX >= one.file_bytes || output.writer.is_full(one.file_bytes) =>
-                {
+            match &last_key {
+                Some(last) if last.as_bytes() != row.key() => break,
+                None if bytes / FILES_READ_MAX >= file_bytes || output.writer.is_full(file_bytes) => {
                     last_key = Some(Key::new(row.key())).filter(|key| *key >= step.passes);
                 }
                 _ => {}

@@ -36,7 +36,6 @@ mod upgrade;
 mod upkeep;
 mod writing;
 
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use super::disk::Disk;
@@ -127,28 +126,6 @@ impl DiskVersions {
     /// The medium fails or is full, or the versions are damaged, in use, or of a later format.
     /// Nothing was changed, except that new versions may have been begun.
     pub fn open(disk: Arc<dyn Disk>, name: &str, cache_bytes: usize) -> Result<Self, StoreError> {
-        Self::open_undivided(disk, name, cache_bytes).inspect(Self::allow_dividing)
-    }
-
-    /// Lets runs have several files and paged ones from now on, which 0.3.0 cannot read.
-    pub fn allow_dividing(&self) {
-        self.store.may_divide.store(true, Ordering::Relaxed);
-    }
-
-    /// Lets new blocks be compressed, which releases before level 4 cannot read.
-    pub fn allow_compressing(&self) {
-        self.store.may_compress.store(true, Ordering::Relaxed);
-    }
-
-    /// Has these new versions divide and compress their runs whenever `other` may.
-    pub fn divide_like(&mut self, other: &Self) {
-        let store = Arc::get_mut(&mut self.store).expect("they were just opened");
-        (store.may_divide, store.geometry) = (Arc::clone(&other.store.may_divide), other.store.geometry.clone());
-        store.may_compress = Arc::clone(&other.store.may_compress);
-    }
-
-    /// Opens versions that stay readable for 0.3.0, if they still are.
-    pub fn open_undivided(disk: Arc<dyn Disk>, name: &str, cache_bytes: usize) -> Result<Self, StoreError> {
         let store = Store::open(disk, name, cache_bytes)?;
         let reader = store.reader();
         let mut versions = Self {
@@ -167,6 +144,12 @@ impl DiskVersions {
         };
         versions.forget_catalog();
         Ok(versions)
+    }
+
+    /// Has these new versions divide their runs like `other`.
+    pub fn divide_like(&mut self, other: &Self) {
+        let store = Arc::get_mut(&mut self.store).expect("they were just opened");
+        store.geometry = other.store.geometry.clone();
     }
 
     /// Frees the space that the versions in the file `name` of `disk` do not need. No process may

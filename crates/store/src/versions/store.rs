@@ -33,11 +33,6 @@ pub(super) struct Store {
     is_manifest_damaged: AtomicBool,
     /// The bits of the oldest snapshot for which all patches are right.
     pub(super) patched_from: AtomicU64,
-    /// Whether a run may be more than one plain file, which 0.3.0 cannot read.
-    pub(super) may_divide: Arc<AtomicBool>,
-    /// Whether blocks may be compressed. The directory of a group has no identity that could say
-    /// so.
-    pub(super) may_compress: Arc<AtomicBool>,
     /// Set by tests and simulators.
     pub(super) geometry: OnceLock<Geometry>,
 }
@@ -69,7 +64,6 @@ impl Store {
                 upgrade::from_tables(&manifest, &*disk, name, &cache)?
             }
         };
-        let may_divide = Arc::new(AtomicBool::new(contents.as_plain().is_none()));
         let open = |entries: &[RunEntry], mut open_max: usize| {
             let mut opened = |file: &RunFile| match open_max {
                 0 => file.set_aside(),
@@ -111,8 +105,6 @@ impl Store {
             failure: OnceLock::new(),
             is_manifest_damaged: AtomicBool::new(false),
             patched_from: AtomicU64::new(0),
-            may_divide,
-            may_compress: Arc::default(),
             geometry: OnceLock::new(),
             disk,
         }))
@@ -231,13 +223,8 @@ impl Store {
             next_number,
         } = &mut *files;
         let usual = || Geometry::new(self.cache.bytes(), reader.space(&*self.disk, 0));
-        let geometry = self
-            .may_divide
-            .load(Ordering::Relaxed)
-            .then(|| self.geometry.get().copied().unwrap_or_else(usual));
         let mut writing = Writing {
-            geometry,
-            may_compress: self.may_compress.load(Ordering::Relaxed),
+            geometry: self.geometry.get().copied().unwrap_or_else(usual),
             merged_bytes: 0,
             left_out: 0,
             disk: &*self.disk,
@@ -303,8 +290,6 @@ impl Store {
         let oldest = state.oldest;
         self.write((oldest, &Layer::default()), |writing| {
             writing.next.state = state;
-            // Every release that reads divided runs can decompress.
-            writing.may_compress |= writing.geometry.is_some();
             writing.settle_erasures(oldest)?;
             let mut next = Some(Key::default());
             while let Some(start) = next.filter(|_| !writing.next.versions.is_empty()) {

@@ -259,18 +259,15 @@ fn a_crash_at_any_step_of_dropping_erased_files_and_blocks_leaves_a_whole_flush(
 #[test]
 fn a_crash_at_any_step_of_the_first_merge_of_plain_runs_and_of_later_ones_leaves_a_whole_flush() {
     let (mut play, disk) = (Play::new(4), SimulatedDisk::new(4));
-    let mut versions = DiskVersions::open_undivided(Arc::new(disk.clone()), "v", 0).unwrap();
-    versions.use_tiny_files(3_000);
+    let mut versions = DiskVersions::open(Arc::new(disk.clone()), "v", 0).unwrap();
     for _ in 0..6 {
         play.write(&mut versions);
         flush(&mut versions);
-        assert!(
-            versions.reader.contents().as_plain().is_some(),
-            "0.3.0 could not read this"
-        );
+        let is_plain = |run: &Arc<Run>| matches!(run.parts(), [part] if part.file.directory_bytes().is_none());
+        assert!(versions.reader.versions.iter().all(is_plain));
     }
     let plain = versions.reader.numbers();
-    versions.allow_dividing();
+    versions.use_tiny_files(3_000);
     let mut within_plain_file = 0;
     for round in 0..40 {
         if round >= 8 && versions.reader.numbers().is_disjoint(&plain) {

@@ -21,9 +21,6 @@ const MERGED_PER_BYTE: u64 = 8;
 /// A quiet flush merges so many times the usual bytes.
 const MERGED_WHEN_QUIET: u64 = 4;
 
-/// While every run must be one plain file, a merge is one step. Larger ones would hold up writers.
-const PLAIN_MERGE_BYTES_MAX: u64 = 256 << 20;
-
 /// Plain files with larger indexes are rewritten as paged ones if memory is short.
 const LARGE_INDEX_BYTES: u64 = 1 << 20;
 
@@ -151,14 +148,11 @@ impl Writing<'_> {
 
     /// How much space a step may need that frees none for certain.
     fn step_bytes_max(&self) -> u64 {
-        let room = self.space().map_or(u64::MAX, |space| space.merge_bytes_max());
-        self.geometry.map_or(room.min(PLAIN_MERGE_BYTES_MAX), |_| room)
+        self.space().map_or(u64::MAX, |space| space.merge_bytes_max())
     }
 
     fn take_steps(&mut self, upkeep: &mut Upkeep, oldest: Hlc, written: u64) -> Result<(), StoreError> {
-        let least = self
-            .geometry
-            .map_or(PLAIN_MERGE_BYTES_MAX / 4, |geometry| geometry.merged_bytes);
+        let least = self.geometry.merged_bytes;
         let (load, bytes_max) = match written < QUIET_BYTES {
             true => (Load::Quiet, MERGED_WHEN_QUIET * least + written),
             false => (Load::Busy, least + MERGED_PER_BYTE * written),
@@ -266,11 +260,8 @@ impl Writing<'_> {
 
     fn can_sweep(&self, garbage: &Garbage, run: &Run, oldest: Hlc) -> bool {
         let bytes = garbage.live_share(run, oldest, run.totals.largest_file);
-        let is_short = self.geometry.is_some() || bytes <= PLAIN_MERGE_BYTES_MAX;
         // Some room is left for the error of the estimate.
-        self.space().map_or(is_short, |space| {
-            bytes / 8 * 9 < space.free() && (is_short || space.is_low())
-        })
+        self.space().is_none_or(|space| bytes / 8 * 9 < space.free())
     }
 
     /// The files with garbage of the oldest run that has much of it.
@@ -301,7 +292,7 @@ impl Writing<'_> {
     /// A part whose file wastes the space of rows that were merged away, or the memory of an index
     /// that was written for a larger budget or by an earlier release.
     fn unfit_part(&self) -> Option<(usize, &Part)> {
-        let is_memory_short = self.index_bytes().resident > 2 * self.geometry?.resident_bytes + 4 * LARGE_INDEX_BYTES;
+        let is_memory_short = self.index_bytes().resident > 2 * self.geometry.resident_bytes + 4 * LARGE_INDEX_BYTES;
         self.parts().find(|(run, part)| {
             let is_large = part.file.directory_bytes().is_none() && part.file.resident_bytes() > LARGE_INDEX_BYTES;
             (part.trimmed_bytes() > part.bytes() / 4 || is_memory_short && is_large)

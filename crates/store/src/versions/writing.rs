@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::super::disk::Disk;
-use super::super::runs::{BlockCache, Erased, FileWriter, IndexBytes, Part, Run, compression};
+use super::super::runs::{BlockCache, Erased, FileWriter, IndexBytes, Part, Run};
 use super::super::{Space, StoreError};
 use super::erasure;
 use super::geometry::Geometry;
@@ -23,10 +23,7 @@ pub(super) struct Writing<'a> {
     pub(super) before: &'a Reader,
     pub(super) next: Reader,
     pub(super) next_number: &'a mut u64,
-    /// `None` while every run must be one plain file.
-    pub(super) geometry: Option<Geometry>,
-    /// Whether blocks may be compressed even if the directory does not say so.
-    pub(super) may_compress: bool,
+    pub(super) geometry: Geometry,
     /// How many bytes of rows merges have read, and how many rows they have left out.
     pub(super) merged_bytes: u64,
     pub(super) left_out: u64,
@@ -42,12 +39,12 @@ impl Writing<'_> {
 
     /// Begins a file of versions. While runs are read often, its blocks go into the cache.
     pub(super) fn begin_versions(&mut self, keys_max: u64) -> Result<FileWriter, StoreError> {
-        let writer = match self.geometry {
-            Some(one) if one.pages(self.index_bytes()) => self.begin_file(0)?.paged(one.section_keys),
-            Some(_) => self.begin_file(keys_max.min(FileWriter::KEYS_MAX))?,
-            None => self.begin_file(keys_max)?,
+        let writer = if self.geometry.pages(self.index_bytes()) {
+            self.begin_file(0)?.paged(self.geometry.section_keys)
+        } else {
+            self.begin_file(keys_max.min(FileWriter::KEYS_MAX))?
         };
-        let writer = writer.compressing(self.may_compress || compression::is_allowed(self.disk));
+        let writer = writer.compressing();
         Ok(if self.is_read_often {
             writer.keep_in(self.cache)
         } else {

@@ -42,9 +42,15 @@ impl Aging {
 
     /// Writes rows of so many bytes to each of these tables, or deletes them.
     fn write(&mut self, tables: Range<u64>, rows: Range<u64>, bytes: Option<u64>) {
-        let value = bytes.map(|bytes| Value::new(vec![7; bytes as usize]));
+        // The sizes on disk are to follow from those of the rows, so no row can be compressed.
+        let mut random = Xoshiro256PlusPlus::seed_from_u64(rows.start);
+        let mut value = || {
+            let mut row = vec![0; bytes? as usize];
+            random.fill_bytes(&mut row);
+            Some(Value::new(row))
+        };
         let keys = tables.flat_map(|table| rows.clone().map(move |row| key(table, row)));
-        self.change(|versions, at| keys.for_each(|key| versions.put(key, at, value.clone())));
+        self.change(|versions, at| keys.for_each(|key| versions.put(key, at, value())));
     }
 
     fn clear(&mut self, table: u64) {
@@ -177,12 +183,11 @@ fn deleted_rows_are_swept_from_the_files_that_can_be_read_beside_a_damaged_one()
 }
 
 #[test]
-fn a_directory_without_an_identity_is_compressed_once_that_is_allowed() {
+fn rows_of_tables_and_large_contributions_are_compressed() {
     let mut store = Aging::new(16 << 20, 0);
-    store.write(0..1, 0..100, Some(ROW_BYTES));
-    assert!(store.disk.take().written_bytes > 100 * ROW_BYTES);
-    store.versions.allow_compressing();
-    store.write(1..2, 0..100, Some(ROW_BYTES));
+    let row = Value::new(vec![7; ROW_BYTES as usize]);
+    store.disk.take();
+    store.change(|versions, at| (0..100).for_each(|number| versions.put(key(1, number), at, Some(row.clone()))));
     assert!(store.disk.take().written_bytes < 20 * ROW_BYTES);
     assert_eq!(store.count(1).unwrap(), 100);
 

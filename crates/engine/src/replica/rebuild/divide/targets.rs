@@ -36,9 +36,6 @@ impl<'a> Targets<'a> {
         for group in groups.iter() {
             let disk = (division.create)(if groups.len() > 1 { group } else { GroupId::ROOT })?;
             let mut versions = DiskState::open_versions(&disk, cache_bytes)?;
-            // The new database begins at the current level, so no earlier release will read it.
-            versions.allow_dividing();
-            versions.allow_compressing();
             versions.collect(oldest);
             versions.set_evaluated(end);
             stores.insert(group, versions);

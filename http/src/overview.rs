@@ -71,7 +71,7 @@ async fn overview(database: &Plimsoll) -> Json {
     let backups = reports
         .values()
         .flatten()
-        .filter_map(|report| report.process?.backed_up_unix_s);
+        .filter_map(|report| report.process.backed_up_unix_s);
     let bounds = Latencies::default();
     let bounds_ms = bounds
         .by_bound()
@@ -105,13 +105,11 @@ async fn reports(database: &Plimsoll) -> Reports {
 
 fn member(report: &NodeReport, answered: &[ReplicaStatus], distant: &[Distant]) -> Json {
     let (mut status, mut health) = (report.status.clone(), report.health.clone());
-    health
-        .iter()
-        .for_each(|health| shown::discount_idling(&mut status, health));
+    shown::discount_idling(&mut status, &health);
     // A dead member is reported once, and not in the reason of every node that misses it.
-    let unheard = health.as_mut().map(|health| std::mem::take(&mut health.unheard));
+    let unheard = std::mem::take(&mut health.unheard);
     let far = distant.iter().find(|distant| distant.node == status.node);
-    let standing = shown::Standing::of(&status, shown::rest(&status, answered), far).with(health.as_ref());
+    let standing = shown::Standing::of(&status, shown::rest(&status, answered), far).with(Some(&health));
     let counts = |latencies: &Latencies| latencies.by_bound().map(|(_, count)| count).collect::<Vec<_>>();
     let round_trips = status.one_way_us.iter();
     let round_trips = round_trips.map(|(peer, us)| (peer.number().to_string(), json!(*us as f64 / 500.0)));
@@ -119,9 +117,9 @@ fn member(report: &NodeReport, answered: &[ReplicaStatus], distant: &[Distant]) 
     let mut json = standing.json;
     json["healthy"] = json!(standing.is_sound);
     json["now_ms"] = json!(status.now.unix_millis());
-    json["unheard"] = unheard.into_iter().flatten().map(|peer| peer.number()).collect();
+    json["unheard"] = unheard.into_iter().map(|peer| peer.number()).collect();
     json["round_trip_ms"] = round_trips.collect();
-    json["memory_bytes"] = json!(report.process.and_then(|process| process.resident_bytes));
+    json["memory_bytes"] = json!(report.process.resident_bytes);
     json["evaluated_total"] = json!(status.counters.evaluated);
     json["refused_total"] = json!(status.refusals.by_cause().map(|(_, count)| count).sum::<u64>());
     json["latencies"] = json!({
@@ -132,13 +130,10 @@ fn member(report: &NodeReport, answered: &[ReplicaStatus], distant: &[Distant]) 
     if let Some(build) = &report.build {
         json["build"] = json!({ "id": build.own, "active": build.active, "warning": build.warning, "evaluators": build.evaluators });
     }
-    if let Some(healing) = &report.healing {
-        json["healing"] = json!(healing.remarks());
-    }
-    if let Some(code) = &report.code {
-        json["version"] = json!({ "release": code.release, "commit": code.commit, "level": code.level.number() });
-        json["edited"] = code.edited.keys().map(ToString::to_string).collect();
-    }
+    json["healing"] = json!(report.healing.remarks());
+    let code = &report.code;
+    json["version"] = json!({ "release": code.release, "commit": code.commit, "level": code.level.number() });
+    json["edited"] = code.edited.keys().map(ToString::to_string).collect();
     json
 }
 

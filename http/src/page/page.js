@@ -317,7 +317,7 @@ function memberRow(node) {
     name,
     cell(node.state === "sound" ? "healthy" : node.state, toneOf(node)),
     cell(node.coordinators.includes(node.node) ? "coordinator" : role),
-    cell(version ? `${build}, level ${version.level}${program}` : "0.1.0"),
+    cell(version ? `${build}, level ${version.level}${program}` : ""),
     lag(node.watermark_behind_ms),
     lag(node.evaluated_behind_ms),
     clock === null

@@ -22,23 +22,24 @@ use plimsoll_protocol::Reply;
 const PROCESS_TIMEOUT: Duration = Duration::from_secs(1);
 
 const STOPPED: &str = "it has stopped";
+const NOT_RUNNING: &str = "its replica is not running";
 
-/// All that a node says of itself. A node of release 0.1.0 reports only its status.
+/// All that a node says of itself.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct NodeReport {
     /// The status of its replica.
     pub status: ReplicaStatus,
     /// Its disk and its links.
-    pub health: Option<Health>,
+    pub health: Health,
     /// Its release and its thunks.
-    pub code: Option<CodeStatus>,
+    pub code: CodeStatus,
     /// Its memory, and the last backup that it knows of.
-    pub process: Option<ProcessStatus>,
-    /// Its build, and the active one.
+    pub process: ProcessStatus,
+    /// Its build, and the active one. A replica of an embedded database has none.
     pub build: Option<BuildStatus>,
     /// Damage to its files, and its progress with a snapshot.
-    pub healing: Option<HealingStatus>,
+    pub healing: HealingStatus,
 }
 
 /// The build of a node, and what it knows of the others.
@@ -111,32 +112,30 @@ impl Plimsoll {
         let mut status = match status? {
             Response::Inspected(status) => *status,
             Response::Reply(Reply::Refused(refusal)) => return Err(refusal.to_string()),
-            _ => return Err("its replica is not running".to_owned()),
+            _ => return Err(NOT_RUNNING.to_owned()),
         };
         self.add_certificate(&mut status);
-        let mut report = NodeReport {
-            status,
-            health: None,
-            code: None,
-            process: None,
-            build: None,
-            healing: None,
+        let (
+            Response::Health(health),
+            Response::Code(code),
+            Response::Process(process),
+            Response::Builds(rollout),
+            Response::Healing(healing),
+        ) = (health?, code?, process?, build?, healing?)
+        else {
+            return Err(NOT_RUNNING.to_owned());
         };
-        for response in [health, code, process, build, healing] {
-            match response? {
-                Response::Health(health) => report.health = Some(*health),
-                Response::Code(code) => report.code = Some(*code),
-                Response::Process(process) => report.process = Some(process),
-                Response::Healing(healing) => report.healing = Some(healing),
-                Response::Builds(rollout) => report.build = BuildStatus::of(&rollout),
-                _ => {}
-            }
-        }
-        Ok(report)
+        Ok(NodeReport {
+            status,
+            health: *health,
+            code: *code,
+            process,
+            build: BuildStatus::of(&rollout),
+            healing,
+        })
     }
 
-    /// The status of the processes of these nodes. Those that do not answer are left out, and so
-    /// are those of the release before.
+    /// The status of the processes of these nodes. Those that do not answer are left out.
     #[doc(hidden)]
     pub async fn processes_of(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeMap<NodeId, ProcessStatus> {
         self.poll(
@@ -208,8 +207,7 @@ impl Plimsoll {
         {
             Response::Healing(healing) => Ok(healing),
             Response::Reply(Reply::Refused(refusal)) => Err(refusal.to_string()),
-            Response::Malformed(_) => Err("its release cannot scrub".to_owned()),
-            _ => Err("its replica is not running".to_owned()),
+            _ => Err(NOT_RUNNING.to_owned()),
         }
     }
 

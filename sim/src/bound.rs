@@ -10,7 +10,7 @@ use plimsoll_core::quorum::majority;
 use crate::topology::Topology;
 
 /// The bound at a front, in milliseconds, of a transaction over all groups.
-pub fn commit_ms(topology: &Topology, node: usize) -> f64 {
+pub(crate) fn commit_ms(topology: &Topology, node: usize) -> f64 {
     topology
         .groups()
         .map(|group| group_ms(topology, group, node))
@@ -34,7 +34,7 @@ pub(crate) fn limit_ms(topology: &Topology, node: usize) -> f64 {
 /// acknowledged the node's own record. The second is when the node has seen every other coordinator
 /// past the record's timestamp at a majority: the promise of that coordinator, made at the same
 /// moment, goes to each member, and the member's row to the node.
-pub fn group_ms(topology: &Topology, group: GroupId, node: usize) -> f64 {
+pub(crate) fn group_ms(topology: &Topology, group: GroupId, node: usize) -> f64 {
     let (members, fronts) = (topology.nodes_of(group), topology.nodes_of(GroupId::ROOT));
     let quorum = majority(members.len());
     let seen = fronts

@@ -33,7 +33,7 @@ pub fn load(name: &str, settings: &[String]) -> Result<Scenario, ScenarioError> 
 }
 
 /// Whether [`load`] looks for this name among the bundled scenarios.
-pub(crate) fn is_bare_name(name: &str) -> bool {
+fn is_bare_name(name: &str) -> bool {
     let path = Path::new(name);
     path.extension().is_none() && path.components().count() == 1 && !path.is_file()
 }
@@ -60,10 +60,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_bundled_scenario_can_be_run_and_says_what_it_shows() {
+    fn every_bundled_scenario_can_be_run_says_what_it_shows_and_fails_on_a_stall() {
         for (name, text) in SCENARIOS {
             let scenario = Scenario::parse(name, text, &[]).unwrap();
             assert!(!scenario.description.is_empty(), "{name} has no description");
+            assert!(scenario.checks.fail_on_stall, "{name} may stall");
+            assert_eq!(scenario.features.drawn, scenario.swarm.is_some(), "{name}");
         }
     }
 

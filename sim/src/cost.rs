@@ -28,7 +28,7 @@ pub(crate) fn bytes_ns(bytes: usize, kib_ns: u64) -> u64 {
 
 /// A processor. It does one thing after the other, in the order in which they were added.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Cpu {
+pub(crate) struct Cpu {
     free_at_ns: u64,
     busy_ns: u64,
     slowness: Slowness,
@@ -56,13 +56,13 @@ impl Default for Slowness {
 
 impl Cpu {
     /// Returns the moment at which work that arrives at `time_us` can begin.
-    pub fn begin(&mut self, time_us: u64) -> u64 {
+    pub(crate) fn begin(&mut self, time_us: u64) -> u64 {
         self.free_at_ns = self.free_at_ns.max(time_us * NS_PER_US);
         self.free_at_us()
     }
 
     /// Works for this long, and returns the moment of the end.
-    pub fn work(&mut self, cost_ns: u64) -> u64 {
+    pub(crate) fn work(&mut self, cost_ns: u64) -> u64 {
         let cost_ns = self.slowness.of(cost_ns);
         self.free_at_ns += cost_ns;
         self.busy_ns += cost_ns;
@@ -70,22 +70,22 @@ impl Cpu {
     }
 
     /// From now on everything takes this many times as long.
-    pub fn slow(&mut self, factor: f64) {
+    pub(crate) fn slow(&mut self, factor: f64) {
         self.slowness = Slowness::new(factor);
     }
 
     /// Nothing is begun before `until_us`.
-    pub fn pause(&mut self, until_us: u64) {
+    pub(crate) fn pause(&mut self, until_us: u64) {
         self.free_at_ns = self.free_at_ns.max(until_us * NS_PER_US);
     }
 
     /// The machine stops, and waiting work is not done.
-    pub fn crash(&mut self, time_us: u64) {
+    pub(crate) fn crash(&mut self, time_us: u64) {
         self.free_at_ns = time_us * NS_PER_US;
     }
 
     /// For how long it has worked so far, in microseconds.
-    pub fn busy_us(&self) -> u64 {
+    pub(crate) fn busy_us(&self) -> u64 {
         self.busy_ns / NS_PER_US
     }
 
@@ -97,7 +97,7 @@ impl Cpu {
 
 /// A disk that makes one sync after the other. All writes during a sync go into the next one.
 #[derive(Clone, Debug)]
-pub struct Disk {
+pub(crate) struct Disk {
     sync_ns: u64,
     kib_ns: u64,
     slowness: Slowness,
@@ -119,7 +119,7 @@ struct Write {
 
 impl Disk {
     /// A disk that has written nothing.
-    pub fn new(config: &DiskConfig) -> Self {
+    pub(crate) fn new(config: &DiskConfig) -> Self {
         Self {
             sync_ns: ns(config.sync_us),
             kib_ns: ns(config.kib_us),
@@ -134,7 +134,7 @@ impl Disk {
 
     /// Adds a write at `at_us`. Returns the end of the sync that begins with it, or `None` if it
     /// must wait for a running sync.
-    pub fn write(&mut self, at_us: u64, mark: SyncMark, bytes: usize) -> Option<u64> {
+    pub(crate) fn write(&mut self, at_us: u64, mark: SyncMark, bytes: usize) -> Option<u64> {
         self.waiting.push_back(Write { at_us, mark, bytes });
         if self.syncing.is_some() {
             None
@@ -144,12 +144,12 @@ impl Disk {
     }
 
     /// The mark up to which the running sync makes everything durable; `None` if none runs.
-    pub fn syncing(&self) -> Option<SyncMark> {
+    pub(crate) fn syncing(&self) -> Option<SyncMark> {
         self.syncing
     }
 
     /// How long it takes to write and sync this many bytes, in microseconds.
-    pub fn time_us(&self, bytes: usize) -> u64 {
+    pub(crate) fn time_us(&self, bytes: usize) -> u64 {
         self.slowed_us(self.sync_ns + bytes_ns(bytes, self.kib_ns))
     }
 
@@ -174,34 +174,34 @@ impl Disk {
     /// # Panics
     ///
     /// No sync runs.
-    pub fn on_synced(&mut self, time_us: u64) -> (SyncMark, Option<u64>) {
+    pub(crate) fn on_synced(&mut self, time_us: u64) -> (SyncMark, Option<u64>) {
         let mark = self.syncing.take().expect("a sync ends once");
         (mark, self.begin(time_us))
     }
 
     /// From the next sync on, syncs take this many times as long.
-    pub fn slow(&mut self, factor: f64) {
+    pub(crate) fn slow(&mut self, factor: f64) {
         self.slowness = Slowness::new(factor);
     }
 
     /// The machine stops. The running sync and all waiting writes are lost.
-    pub fn crash(&mut self) {
+    pub(crate) fn crash(&mut self) {
         self.syncing = None;
         self.waiting.clear();
     }
 
     /// How many syncs have begun.
-    pub fn syncs(&self) -> u64 {
+    pub(crate) fn syncs(&self) -> u64 {
         self.syncs
     }
 
     /// How many bytes have been written.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
 
     /// For how long its syncs have taken so far, in microseconds.
-    pub fn busy_us(&self) -> u64 {
+    pub(crate) fn busy_us(&self) -> u64 {
         self.busy_us
     }
 

@@ -1,37 +1,37 @@
 //! A discrete-event simulator of whole Plimsoll clusters. To test your own thunks, begin with
 //! [`Kit`].
 
-pub mod bound;
-pub mod bundled;
-pub mod calibrate;
-pub mod calibration;
-pub mod client;
-pub mod clock;
-pub mod cost;
-pub mod delays;
-pub mod export;
+mod bound;
+mod bundled;
+mod calibrate;
+mod calibration;
+mod client;
+mod clock;
+mod cost;
+mod delays;
+mod export;
 #[doc(hidden)]
 pub mod internal;
 mod jobs;
 pub mod kit;
-pub mod network;
-pub mod page;
+mod network;
+mod page;
 mod panic;
-pub mod placement;
-pub mod port;
-pub mod queue;
-pub mod recording;
-pub mod report;
-pub mod run;
+mod placement;
+mod port;
+mod queue;
+mod recording;
+mod report;
+mod run;
 pub mod scenario;
 mod scheduler;
-pub mod shrink;
-pub mod study;
-pub mod swarm;
-pub mod sweep;
-pub mod topology;
-pub mod watch;
-pub mod world;
+mod shrink;
+mod study;
+mod swarm;
+mod sweep;
+mod topology;
+mod watch;
+mod world;
 
 pub use kit::Kit;
 

@@ -13,7 +13,7 @@ use command::study::{StudyArguments, run_study};
 use command::sweep::{SweepArguments, run_sweep};
 use command::watch::{WatchArguments, watch};
 use command::{NOT_WRITTEN, PASSED, UNUSABLE, print};
-use plimsoll_sim::bundled;
+use plimsoll_sim::internal::bundled;
 
 /// Under load, the allocator of the C library takes a fifth of a run.
 #[global_allocator]

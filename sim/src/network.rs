@@ -17,7 +17,7 @@ pub(crate) const DATAGRAM_BYTES_MAX: usize = 1_400;
 
 /// All links of a world.
 #[derive(Clone, Debug)]
-pub struct Network {
+pub(crate) struct Network {
     node_count: usize,
     /// The links from each node to each other node, by rows.
     links: Vec<Link>,
@@ -56,7 +56,7 @@ pub struct NetworkCounts {
 
 /// The moments at which a frame arrives.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Arrival {
+pub(crate) struct Arrival {
     /// The first arrival; `None` if the frame is lost.
     pub first_us: Option<u64>,
     /// The second arrival, if the frame arrives twice.
@@ -123,7 +123,7 @@ impl Window {
 
 impl Network {
     /// The network of a scenario; `topology` is that of the same scenario.
-    pub fn new(scenario: &Scenario, topology: &Topology, seed: Seed) -> Self {
+    pub(crate) fn new(scenario: &Scenario, topology: &Topology, seed: Seed) -> Self {
         let node_count = topology.node_count();
         let mut links = Vec::with_capacity(node_count * node_count);
         for from in 0..node_count {
@@ -155,7 +155,7 @@ impl Network {
 
     /// Takes a frame of `bytes` bytes at `at_us`, and returns when it arrives. The frames of one
     /// link must come in the order of their moments.
-    pub fn send(&mut self, at_us: u64, from: usize, to: usize, bytes: usize) -> Arrival {
+    pub(crate) fn send(&mut self, at_us: u64, from: usize, to: usize, bytes: usize) -> Arrival {
         let link = &mut self.links[from * self.node_count + to];
         let counts = &mut self.counts;
         counts.frames += 1;
@@ -227,7 +227,7 @@ impl Network {
 
     /// Returns when a message arrives that the machine itself sends at `at_us`; `None` if the link
     /// is cut.
-    pub fn word_arrives(&self, at_us: u64, from: usize, to: usize) -> Option<u64> {
+    pub(crate) fn word_arrives(&self, at_us: u64, from: usize, to: usize) -> Option<u64> {
         let link = &self.links[from * self.node_count + to];
         let is_cut = link.is_severed || link.cuts.iter().any(|(_, cut)| cut.contains(at_us));
         (!is_cut).then_some(at_us + link.one_way_us)
@@ -244,12 +244,12 @@ impl Network {
     }
 
     /// For each cut of the scenario, how many frames it has lost.
-    pub fn cut_frames(&self) -> &[u64] {
+    pub(crate) fn cut_frames(&self) -> &[u64] {
         &self.cut_frames
     }
 
     /// For each node, how long the busiest link from it has carried bytes, in microseconds.
-    pub fn busy_us(&self) -> Vec<u64> {
+    pub(crate) fn busy_us(&self) -> Vec<u64> {
         let most = |links: &[Link]| links.iter().map(|link| link.bytes).max().unwrap_or(0);
         let nodes = self.links.chunks(self.node_count);
         nodes
@@ -258,7 +258,7 @@ impl Network {
     }
 
     /// What has happened so far.
-    pub fn counts(&self) -> NetworkCounts {
+    pub(crate) fn counts(&self) -> NetworkCounts {
         self.counts
     }
 }

@@ -12,7 +12,7 @@ use plimsoll::time::Hlc;
 use plimsoll_core::transaction::{Footprint, Settlement, ThunkId};
 use plimsoll_engine::executor::Status;
 
-pub use plimsoll_engine::executor::Answer;
+pub(crate) use plimsoll_engine::executor::Answer;
 
 /// One call of a client to a node.
 #[derive(Clone, Debug, PartialEq)]

@@ -9,7 +9,7 @@ use std::collections::BinaryHeap;
 
 /// Future events.
 #[derive(Clone, Debug)]
-pub struct Queue<E> {
+pub(crate) struct Queue<E> {
     heap: BinaryHeap<Entry<E>>,
     sequence: u64,
 }
@@ -55,7 +55,7 @@ impl<E> Default for Queue<E> {
 
 impl<E: Copy> Queue<E> {
     /// Adds an event that happens at `time_us`.
-    pub fn push(&mut self, time_us: u64, event: E) {
+    pub(crate) fn push(&mut self, time_us: u64, event: E) {
         self.sequence += 1;
         let sequence = self.sequence;
         self.heap.push(Entry {
@@ -66,34 +66,24 @@ impl<E: Copy> Queue<E> {
     }
 
     /// Removes the first event, and returns it with its time.
-    pub fn pop(&mut self) -> Option<(u64, E)> {
+    pub(crate) fn pop(&mut self) -> Option<(u64, E)> {
         self.heap.pop().map(|entry| (entry.time_us, entry.event))
     }
 
     /// Like [`Queue::pop`], unless the first event comes after `until_us`.
-    pub fn pop_until(&mut self, until_us: u64) -> Option<(u64, E)> {
+    pub(crate) fn pop_until(&mut self, until_us: u64) -> Option<(u64, E)> {
         if self.next_us()? > until_us { None } else { self.pop() }
     }
 
     /// The time of the first event.
-    pub fn next_us(&self) -> Option<u64> {
+    pub(crate) fn next_us(&self) -> Option<u64> {
         self.heap.peek().map(|entry| entry.time_us)
-    }
-
-    /// How many events are in the queue.
-    pub fn len(&self) -> usize {
-        self.heap.len()
-    }
-
-    /// Whether the queue is empty.
-    pub fn is_empty(&self) -> bool {
-        self.heap.is_empty()
     }
 }
 
 /// Values that each have a small number. The numbers of removed values are used again.
 #[derive(Clone, Debug)]
-pub struct Slab<T> {
+pub(crate) struct Slab<T> {
     places: Vec<Option<T>>,
     free: Vec<u32>,
 }
@@ -109,7 +99,7 @@ impl<T> Default for Slab<T> {
 
 impl<T> Slab<T> {
     /// Adds a value, and returns its number.
-    pub fn insert(&mut self, thing: T) -> u32 {
+    pub(crate) fn insert(&mut self, thing: T) -> u32 {
         match self.free.pop() {
             Some(place) => {
                 self.places[place as usize] = Some(thing);
@@ -127,20 +117,10 @@ impl<T> Slab<T> {
     /// # Panics
     ///
     /// There is no such value: each number can be taken only once.
-    pub fn take(&mut self, place: u32) -> T {
+    pub(crate) fn take(&mut self, place: u32) -> T {
         let thing = self.places[place as usize].take().expect("a number is taken once");
         self.free.push(place);
         thing
-    }
-
-    /// How many values there are.
-    pub fn len(&self) -> usize {
-        self.places.len() - self.free.len()
-    }
-
-    /// Whether there are no values.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
     }
 }
 
@@ -167,7 +147,7 @@ mod tests {
             taken.push(event);
         }
         assert_eq!(taken, expected);
-        assert!(queue.is_empty());
+        assert!(queue.heap.is_empty());
     }
 
     #[test]
@@ -176,6 +156,6 @@ mod tests {
         let (a, b) = (slab.insert("a"), slab.insert("b"));
         assert_eq!(slab.take(a), "a");
         assert_eq!(slab.insert("c"), a);
-        assert_eq!((slab.take(b), slab.len()), ("b", 1));
+        assert_eq!((slab.take(b), slab.free.len()), ("b", 1));
     }
 }

@@ -6,7 +6,6 @@
 
 mod busy;
 pub(crate) mod judge;
-pub(crate) mod options;
 mod spans;
 
 use std::collections::BTreeMap;
@@ -15,26 +14,25 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use plimsoll::id::NodeId;
+use plimsoll::thunk::Registry;
 use plimsoll::time::Hlc;
 use plimsoll_protocol::LogEntry;
 use plimsoll_workload::check::{FinalCounters, WatermarkSample};
 use plimsoll_workload::history::{History, Phase};
 use plimsoll_workload::random::Seed;
-use plimsoll_workload::{Arrivals, WorkloadConfig, build, counter_of};
+use plimsoll_workload::{Arrivals, build, counter_of, registry_for};
 
-use crate::bound::commit_ms;
-use crate::client::{Doubts, Fleet, FleetSettings, Mix, Pace, Scripts, Spanning, Spread, scripts_in};
+use crate::bound::{commit_ms, limit_ms};
+use crate::client::{Doubts, Fleet, FleetSettings, Mix, Pace, Scripts, Spanning, Spread, scripts};
 use crate::clock::START_UNIX_MS;
 use crate::report::{Report, RunFacts};
-use crate::scenario::{CutConfig, Planted, Problem, Scenario};
+use crate::scenario::{CutConfig, Layout, Planted, Problem, Scenario};
 use crate::swarm;
 use crate::topology::Topology;
-use crate::world::sickness::has_room_for_sickness;
+use crate::world::subscriber::Neighbours;
 use crate::world::{
     Breach, Content, Crash, DiskSample, Ending, MessageCounts, NodeSummary, Progress, Run, TraceEntry, World,
 };
-
-use options::{Features, Options, node_registry, workload_registry};
 
 /// A finished run.
 #[derive(Clone, Debug)]
@@ -82,38 +80,9 @@ pub fn run(
     seed: u64,
     on_progress: &mut dyn FnMut(Progress),
 ) -> Result<Finished, Vec<Problem>> {
-    run_prepared(name, scenario, seed, |_| {}, on_progress)
-}
-
-/// The same, with a world that `prepare` has changed.
-///
-/// # Errors
-///
-/// The same as for [`run`].
-#[doc(hidden)]
-pub fn run_prepared(
-    name: &str,
-    scenario: &Scenario,
-    seed: u64,
-    prepare: impl FnOnce(&mut World<Fleet>),
-    on_progress: &mut dyn FnMut(Progress),
-) -> Result<Finished, Vec<Problem>> {
-    run_with(name, scenario, seed, Options::default(), prepare, on_progress)
-}
-
-/// The same, with these options.
-pub(crate) fn run_with(
-    name: &str,
-    scenario: &Scenario,
-    seed: u64,
-    options: Options,
-    prepare: impl FnOnce(&mut World<Fleet>),
-    on_progress: &mut dyn FnMut(Progress),
-) -> Result<Finished, Vec<Problem>> {
-    let scenario = &options.draw(scenario, seed);
+    let scenario = &swarm::draw(scenario, seed);
     let topology = scenario.check()?;
-    let mut world = world(scenario, &topology, Seed(seed), options.features)?;
-    prepare(&mut world);
+    let mut world = world(scenario, &topology, Seed(seed))?;
     let (stalls, commits) = (world.note_stalls(), world.note_commits());
 
     #[allow(
@@ -138,14 +107,7 @@ pub(crate) fn run_with(
         commits: commits.take(),
     };
     let mut verdicts = judge::judge(scenario, &outcome, &recorder, final_reads_unanswered, replicated);
-    if options.fails_on_stall {
-        judge::require_progress(
-            &mut verdicts,
-            scenario,
-            &recorder,
-            (&stalls.borrow(), options.features == Features::Drawn),
-        );
-    }
+    judge::require_progress(&mut verdicts, scenario, &recorder, &stalls.borrow());
     let facts = RunFacts {
         scenario: name.to_owned(),
         seed,
@@ -155,6 +117,7 @@ pub(crate) fn run_with(
         events: outcome.events,
         busiest: busy::busiest(&outcome, &scenario.world),
         regions: by_region(&topology, commit_ms),
+        limit_ms: BTreeMap::from_iter(by_region(&topology, limit_ms)),
         spans: spans::spans(&scenario.world, &topology, &recorder.history),
         faults: faults(scenario, &outcome),
     };
@@ -189,28 +152,20 @@ pub fn logs_at_epoch_end(
     step: u32,
 ) -> Result<Option<Vec<Vec<LogEntry>>>, Vec<Problem>> {
     let scenario = &swarm::draw(scenario, seed);
-    // The model checker, which starts from these logs, has no builds.
-    let mut world = world(scenario, &scenario.check()?, Seed(seed), Features::Pinned)?;
+    let mut world = world(scenario, &scenario.check()?, Seed(seed))?;
     world.keep_logs(step);
     let (run, _) = world.run(&mut |_| {}, &mut |_, _| {});
     Ok(run.logs)
 }
 
-/// Makes the cluster of a scenario with its clients, at the first moment. The scenario's faults
-/// must already be drawn.
-pub(crate) fn world(
-    scenario: &Scenario,
-    topology: &Topology,
-    seed: Seed,
-    features: Features,
-) -> Result<World<Fleet>, Vec<Problem>> {
-    let has_old_records = features.has_old_records(seed);
-    let registry_of = |workload: &WorkloadConfig| workload_registry(workload, has_old_records);
+/// Makes the cluster of a scenario with its clients, at the first moment. The scenario must
+/// already be drawn.
+pub(crate) fn world(scenario: &Scenario, topology: &Topology, seed: Seed) -> Result<World<Fleet>, Vec<Problem>> {
     let groups = scenario.world.groups.as_ref().filter(|groups| !groups.spans.is_empty());
     let scripts = match groups.zip(topology.layout()) {
         Some((groups, layout)) => build(&scenario.workload)
             .map(|workload| -> Box<dyn Scripts> { Box::new(Spanning::over(workload, layout, &groups.spans)) }),
-        None => scripts_in(&scenario.workload, topology.layout(), &registry_of),
+        None => scripts(&scenario.workload, topology.layout()),
     };
     let scripts = scripts.map_err(|error| {
         vec![Problem {
@@ -219,40 +174,31 @@ pub(crate) fn world(
             message: error.to_string(),
         }]
     })?;
-    let registry = Arc::new(node_registry(scenario, has_old_records));
+    let registry = Arc::new(node_registry(scenario));
     let mut fleet = Fleet::new(settings(scenario, topology, seed), scripts);
     let mut of_clients = (*registry).clone();
     topology.layout().inspect(|layout| layout.divide(&mut of_clients));
-    fleet.wrapping = (!has_old_records).then(|| Arc::new(of_clients));
+    fleet.wrapping = Some(Arc::new(of_clients));
     let mut world = World::new(scenario, seed, fleet, &registry)?;
-    if !has_old_records {
-        world.use_current_paths();
-    } else if features == Features::Drawn {
-        world.count("old-records");
-    }
-    if features.is_cold(seed) {
-        world.make_cold(seed.stream("cold"));
-    }
-    if features.has_live_queries(seed) {
+    if scenario.features.live_queries {
         world.add_subscriber(seed.stream("subscriber"));
     }
-    if features == Features::Drawn {
-        world.be_strict();
-    }
-    if features.has_sickness(seed) && has_room_for_sickness(scenario) {
-        world.let_sicken(seed.stream("sickness"));
-    }
-    if features.has_late_rules(seed) {
-        world.add_rules_late(seed.stream("late-rules"));
-    }
-    if features.has_feed(seed) {
-        world.add_consumer(
-            crate::world::consumer::OWN_TABLE,
-            Default::default(),
-            seed.stream("consumer"),
-        );
+    if let Some(table) = &scenario.features.feed {
+        world.add_consumer(table, Default::default(), seed.stream("consumer"));
     }
     Ok(world)
+}
+
+/// The program of every node.
+fn node_registry(scenario: &Scenario) -> Registry {
+    let mut registry = registry_for(&scenario.workload);
+    registry.query::<Neighbours>().expect("its name is free");
+    // The replicas of an embedded database change their code together, and so have no build.
+    let machine = scenario.world.machine.as_ref();
+    if machine.is_none_or(|machine| machine.layout != Layout::Embedded) {
+        registry.set_build(0);
+    }
+    registry
 }
 
 /// Returns the counters of a replica. Returns `None` if a value does not have the form of a
@@ -344,7 +290,7 @@ fn micros(millis: f64) -> u64 {
 
 /// Each region with the latency of its slowest node. A region without a node has that of the nearest
 /// one with nodes, and the way there.
-pub(crate) fn by_region(topology: &Topology, commit_ms: fn(&Topology, usize) -> f64) -> Vec<(String, f64)> {
+fn by_region(topology: &Topology, commit_ms: fn(&Topology, usize) -> f64) -> Vec<(String, f64)> {
     let regions = topology.regions().iter().enumerate();
     let bound = |region| {
         let mut nearest = topology.nearest_regions(region).into_iter();
@@ -417,4 +363,29 @@ fn recoveries(run: &Run, history: &History) -> Vec<Range<u64>> {
     };
     let lost = run.crashes.iter().filter(|crash| crash.is_coordinator);
     lost.filter_map(|crash| first_after(&crash.time_us)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use plimsoll_core::thunk::Wrapped;
+    use plimsoll_engine::internal::builds::{Active, Build};
+
+    use super::*;
+    use crate::bundled;
+
+    #[test]
+    fn calls_are_wrapped_and_name_a_build() {
+        let settings = ["world.load_s=1".to_owned(), "world.warm_up_s=0".to_owned()];
+        let scenario = bundled::load("list-append", &settings).unwrap();
+        let mut world = world(&scenario, &scenario.check().unwrap(), Seed(10)).unwrap();
+        let noted = world.note_jobs();
+        let (_, fleet) = world.run(&mut |_| {}, &mut |_, _| {});
+        let marked = Vec::from_iter(noted.take().into_values().filter(|one| Build::of(one).is_some()));
+        let calls = marked
+            .iter()
+            .filter(|one| Wrapped::of(&one.thunk, &one.arguments).is_some());
+        let committed = fleet.recorder().counts.committed as usize;
+        assert!(calls.count() >= committed && committed > 0, "{committed}");
+        assert!(marked.iter().any(|one| one.footprint.may_write(&Active::key())));
+    }
 }

@@ -7,8 +7,7 @@
 
 use plimsoll_workload::Arrivals;
 
-use crate::run::options::Options;
-use crate::run::run_with;
+use crate::run::run;
 use crate::scenario::{FaultsConfig, Scenario};
 use crate::swarm::budget;
 
@@ -26,16 +25,11 @@ pub struct Shrunk {
     pub runs: usize,
 }
 
-/// Makes `scenario` smaller. Returns `None` if it does not fail with this seed. Its faults must
+/// Makes `scenario` smaller. Returns `None` if it does not fail with this seed. It must
 /// already be drawn, see [`draw`](crate::swarm::draw).
 pub fn shrink(scenario: &Scenario, seed: u64) -> Option<Shrunk> {
-    shrink_with(scenario, seed, Options::default())
-}
-
-/// The same, with these options.
-pub(crate) fn shrink_with(scenario: &Scenario, seed: u64, options: Options) -> Option<Shrunk> {
-    let check = failing_check(scenario, seed, options)?;
-    let mut fails = |smaller: &Scenario| failing_check(smaller, seed, options).as_ref() == Some(&check);
+    let check = failing_check(scenario, seed)?;
+    let mut fails = |smaller: &Scenario| failing_check(smaller, seed).as_ref() == Some(&check);
     let mut shrinker = Shrinker::new(scenario, RUNS_MAX, &mut fails);
     shrinker.runs = 1;
     shrinker.drop_faults();
@@ -90,8 +84,8 @@ pub fn shrink_load(scenario: &Scenario, runs_max: usize, fails: &mut dyn FnMut(&
 }
 
 /// The first check that fails.
-fn failing_check(scenario: &Scenario, seed: u64, options: Options) -> Option<String> {
-    let finished = run_with("shrinking", scenario, seed, options, |_| {}, &mut |_| {}).ok()?;
+fn failing_check(scenario: &Scenario, seed: u64) -> Option<String> {
+    let finished = run("shrinking", scenario, seed, &mut |_| {}).ok()?;
     let first = finished.report.violations.first()?;
     Some(first.check.clone())
 }
@@ -146,9 +140,15 @@ impl<'a> Shrinker<'a> {
         }
     }
 
-    /// Turns off the faults that affect every frame.
+    /// Turns off the features, and the faults that stand in no list.
     fn quieten(&mut self) {
-        let offs: [fn(&mut Scenario); 8] = [
+        let offs: [fn(&mut Scenario); 14] = [
+            |scenario| scenario.faults.lasting = false,
+            |scenario| scenario.faults.damage = None,
+            |scenario| scenario.features.cold = false,
+            |scenario| scenario.features.live_queries = false,
+            |scenario| scenario.features.feed = None,
+            |scenario| scenario.features.late_rules = false,
             |scenario| scenario.faults.loss = 0.0,
             |scenario| scenario.faults.duplicate = 0.0,
             |scenario| scenario.faults.reorder = 0.0,
@@ -285,7 +285,7 @@ mod tests {
         let text = toml::to_string(&shrunk.scenario).unwrap();
         let read = Scenario::parse("shrunk.toml", &text, &[]).unwrap();
         assert_eq!(read, shrunk.scenario);
-        assert_eq!(failing_check(&read, 1, Options::default()), Some(shrunk.check));
+        assert_eq!(failing_check(&read, 1), Some(shrunk.check));
     }
 
     #[test]

@@ -14,10 +14,9 @@ use serde::Serialize;
 use crate::jobs::side_by_side;
 use crate::panic::panic_in_words;
 use crate::report::Judgement;
-use crate::run::options::Options;
-use crate::run::{Finished, run_with};
+use crate::run::{Finished, run};
 use crate::scenario::{Problem, Scenario, SwarmMode};
-use crate::swarm::{budget, draw};
+use crate::swarm::{budget, draw_faults};
 
 /// From this many seeds on, every class of faults that can be drawn must have happened.
 const SEEDS_FOR_EVERY_KIND: u64 = 50;
@@ -134,28 +133,15 @@ pub fn sweep(
     replay: impl Fn(u64) -> String,
     on_done: &(dyn Fn(bool) + Sync),
 ) -> Result<Summary, Vec<Problem>> {
-    sweep_with(name, scenario, seeds, Options::default(), jobs, replay, on_done)
-}
-
-/// The same, with these options.
-pub(crate) fn sweep_with(
-    name: &str,
-    scenario: &Scenario,
-    seeds: Range<u64>,
-    options: Options,
-    jobs: usize,
-    replay: impl Fn(u64) -> String,
-    on_done: &(dyn Fn(bool) + Sync),
-) -> Result<Summary, Vec<Problem>> {
     let is_within = |seed| match &scenario.swarm {
-        Some(swarm) if swarm.mode == SwarmMode::Budget => budget::check(&draw(scenario, seed)),
+        Some(swarm) if swarm.mode == SwarmMode::Budget => budget::check(&draw_faults(scenario, seed)),
         _ => Ok(()),
     };
     let count = (seeds.end - seeds.start) as usize;
     let ends = side_by_side(count, jobs, |number| {
         let seed = seeds.start + number as u64;
         is_within(seed).map_err(|problem| vec![problem])?;
-        let end = end_of(seed, || run_with(name, scenario, seed, options, |_| {}, &mut |_| {}))?;
+        let end = end_of(seed, || run(name, scenario, seed, &mut |_| {}))?;
         on_done(
             end.as_ref()
                 .map_or(true, |ran| ran.finished.report.judgement() == Judgement::Fail),

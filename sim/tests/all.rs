@@ -37,39 +37,24 @@ mod tight;
 mod tpcc;
 mod upgrade;
 
-use plimsoll_sim::internal::{Features, KitFeatures, Options};
+use plimsoll_sim::internal::bundled;
+use plimsoll_sim::internal::run::{Finished, run};
+use plimsoll_sim::scenario::{ChecksConfig, Scenario};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The options of our own scenarios.
-const STRICT: Options = Options {
-    fails_on_stall: true,
-    features: Features::Current,
-};
-
-/// The options of a seed that is kept for the trace that it gives.
-const PINNED: Options = Options {
-    fails_on_stall: false,
-    features: Features::Pinned,
-};
-
-fn run_pinned(
-    name: &str,
-    scenario: &plimsoll_sim::scenario::Scenario,
-    seed: u64,
-    on_progress: &mut dyn FnMut(plimsoll_sim::world::Progress),
-) -> Result<plimsoll_sim::run::Finished, Vec<plimsoll_sim::scenario::Problem>> {
-    PINNED.run(name, scenario, seed, |_| {}, on_progress)
+/// Runs one seed of a valid scenario.
+fn simulate(scenario: &Scenario, seed: u64) -> Finished {
+    run("test", scenario, seed, &mut |_| {}).expect("the scenario is valid")
 }
 
-/// The same for the seed of a kit.
-fn pinned(kit: plimsoll_sim::Kit) -> plimsoll_sim::Kit {
-    let features = KitFeatures {
-        is_pinned: true,
-        ..KitFeatures::default()
-    };
-    plimsoll_sim::internal::with_features(kit, features)
+/// The worlds and faults of a bundled swarm, for a test that chooses its own features and checks.
+fn plain_swarm(name: &str) -> Scenario {
+    let mut scenario = bundled::load(name, &[]).expect("it is bundled");
+    scenario.features.drawn = false;
+    scenario.checks = ChecksConfig::default();
+    scenario
 }
 
 /// The first `SEEDS_PERCENT` of the seeds of a long sweep, and at least five.

@@ -2,9 +2,9 @@
 
 use std::process::{Command, Output};
 
-use plimsoll_sim::bundled;
-use plimsoll_sim::report::{Judgement, Report};
-use plimsoll_sim::run::run;
+use plimsoll_sim::internal::bundled;
+use plimsoll_sim::internal::report::{Judgement, Report};
+use plimsoll_sim::internal::run::run;
 
 const REAL: [&str; 3] = [
     "world.machine.calibration=two-cores",
@@ -71,7 +71,7 @@ fn with_the_library_no_transaction_stays_unknown_when_its_node_dies() {
 #[test]
 fn the_checks_hold_under_drawn_faults() {
     for seed in 1..3 {
-        passes("swarm", seed, &["world.load_s=3"]);
+        passes("swarm", seed, &["world.load_s=3", "features.drawn=false"]);
     }
 }
 

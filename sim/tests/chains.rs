@@ -2,15 +2,15 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use plimsoll::prelude::*;
-use plimsoll_engine::internal::groups::ChainBug;
+use plimsoll_core::groups::GroupBug;
 use plimsoll_sim::Kit;
+use plimsoll_sim::internal::report::Judgement;
 use plimsoll_sim::internal::run_once;
 use plimsoll_sim::kit::State;
-use plimsoll_sim::report::Judgement;
 use plimsoll_sim::scenario::{ClientKind, FaultClass, Scenario, SwarmConfig};
 
-use crate::groups::{load, passed_with};
-use crate::{STRICT, chosen_seeds, show_chosen_logs};
+use crate::groups::{load, passed};
+use crate::{chosen_seeds, show_chosen_logs, simulate};
 
 /// Three groups on nine nodes of one data centre. An exchange between them takes about 0.7 ms.
 const NINE_NODES: &str = "world.nodes_per_region=9 world.groups.count=3 world.groups.fronts=[] world.groups.spans=[] \
@@ -20,7 +20,7 @@ const NINE_NODES: &str = "world.nodes_per_region=9 world.groups.count=3 world.gr
 #[test]
 fn transfers_among_a_few_accounts_wait_no_longer_than_those_among_many() {
     let [few, many] = [12, 100_000].map(|keys| {
-        let run = passed_with(STRICT, "groups-lan", &format!("{NINE_NODES} workload.keys={keys}"));
+        let run = passed("groups-lan", &format!("{NINE_NODES} workload.keys={keys}"));
         run.report.spans.iter().map(|span| span.p99_ms).fold(0.0, f64::max)
     });
     assert!(0.0 < few && few < 1.5 * many, "{few} ms and {many} ms");
@@ -28,20 +28,15 @@ fn transfers_among_a_few_accounts_wait_no_longer_than_those_among_many() {
 
 #[test]
 fn each_bug_of_start_values_breaks_i_25() {
-    for bug in ChainBug::ALL {
+    for bug in GroupBug::OF_CHAINS {
         let settings = format!(
             "{NINE_NODES} faults.bug='{bug}' workload.kind='list-append' workload.keys=12 \
              workload.arrivals.open.rate_per_s=60"
         );
         let is_caught = |seed| {
-            let run = STRICT.run(
-                "chains",
-                &load("groups-lan", &settings).unwrap(),
-                seed,
-                |_| {},
-                &mut |_| {},
-            );
-            let violations = run.unwrap().report.violations;
+            let violations = simulate(&load("groups-lan", &settings).unwrap(), seed)
+                .report
+                .violations;
             violations.iter().any(|found| found.violation.message.contains("I-25"))
         };
         assert!((1..=5).any(is_caught), "{bug}");
@@ -54,7 +49,7 @@ fn calls_that_have_waited_for_a_majority_commit_together() {
                     workload.clients_per_region=50 workload.arrivals.open.rate_per_s=4 workload.deadline_ms=10000 \
                     workload.quiet_regions=['eu','asia'] \
                     faults.crash=[{place='eu',at_s=0.5,restart_after_s=2},{place='asia',at_s=0.5,restart_after_s=2}]";
-    let spans = passed_with(STRICT, "groups-hot-keys", settings).report.spans;
+    let spans = passed("groups-hot-keys", settings).report.spans;
     assert!(spans.iter().map(|span| span.committed).sum::<usize>() > 300);
     assert!(spans.iter().all(|span| span.p99_ms < 3_500.0), "{spans:#?}");
 }
@@ -216,9 +211,11 @@ fn retries_behind_a_backlog_do_not_outrun_evaluation() {
         retry_wait_ms = 100
         retry = 0.4
         resolve = 0.3
+        [checks]
+        fail_on_stall = true
         [faults]
         crash = [{ place = 1, at_s = 0.5, restart_after_s = 3 }, { place = 2, at_s = 0.5, restart_after_s = 3 }]";
     let scenario = Scenario::parse("backlog.toml", text, &[]).unwrap();
-    let report = STRICT.run("backlog", &scenario, 1, |_| {}, &mut |_| {}).unwrap().report;
+    let report = simulate(&scenario, 1).report;
     assert_eq!(report.judgement(), Judgement::Pass, "{:?}", report.violations);
 }

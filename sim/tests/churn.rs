@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use plimsoll_sim::report::Judgement;
-use plimsoll_sim::run::run;
+use plimsoll_sim::internal::report::Judgement;
+use plimsoll_sim::internal::run::run;
 use plimsoll_sim::scenario::Scenario;
 
 const MINUTE_US: u64 = 60_000_000;

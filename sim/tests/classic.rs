@@ -7,16 +7,15 @@ use std::path::Path;
 
 use plimsoll::id::TransactionId;
 use plimsoll_protocol::node::Counters;
-use plimsoll_sim::bundled;
-use plimsoll_sim::internal::Options;
-use plimsoll_sim::report::Judgement;
-use plimsoll_sim::run::Finished;
+use plimsoll_sim::internal::bundled;
+use plimsoll_sim::internal::report::Judgement;
+use plimsoll_sim::internal::run::Finished;
+use plimsoll_sim::internal::world::Crash;
 use plimsoll_sim::scenario::Scenario;
-use plimsoll_sim::world::Crash;
 use plimsoll_workload::history::{Entry, Phase};
 
 /// The wall clock at the start of every run.
-const START_MS: u64 = plimsoll_sim::clock::START_UNIX_MS;
+const START_MS: u64 = plimsoll_sim::internal::clock::START_UNIX_MS;
 
 /// What a cancelled transaction's abort says in a report.
 const CANCELLED: &str = "cancelled by its client";
@@ -24,17 +23,11 @@ const CANCELLED: &str = "cancelled by its client";
 /// Runs a classic with as many seeds as `CLASSIC_SEEDS` says, or one. Each run must pass every check
 /// and `assert_came_about`.
 fn classic(name: &str, assert_came_about: fn(&Finished)) {
-    classic_with(crate::STRICT, name, assert_came_about);
-}
-
-fn classic_with(options: Options, name: &str, assert_came_about: fn(&Finished)) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("scenarios/classic/{name}.toml"));
     let scenario = Scenario::load(&path, &[]).unwrap_or_else(|error| panic!("{error}"));
     let seeds = std::env::var("CLASSIC_SEEDS").map_or(1, |text| text.parse().expect("a number of seeds"));
     for seed in 1..=seeds {
-        let finished = options
-            .run(name, &scenario, seed, |_| {}, &mut |_| {})
-            .unwrap_or_else(|problems| panic!("{problems:?}"));
+        let finished = crate::simulate(&scenario, seed);
         let report = &finished.report;
         assert_eq!(
             report.judgement(),
@@ -399,8 +392,7 @@ fn t2_old_message_after_a_restart() {
 
 #[test]
 fn t3_two_proposers_race() {
-    // The crash must meet a record in flight, which depends on the exact trace.
-    classic_with(crate::PINNED, "t3-two-proposers-race", |run| {
+    classic("t3-two-proposers-race", |run| {
         let crash = &run.crashes[0];
         assert!(
             !crash.holders.is_empty() && crash.holders.iter().all(|disks| *disks == 2),

@@ -1,6 +1,6 @@
 //! One machine's clock is wrong, and the others keep their throughput.
 
-use plimsoll_sim::report::Judgement;
+use plimsoll_sim::internal::report::Judgement;
 use plimsoll_sim::scenario::Scenario;
 
 /// What a clock can show, in milliseconds from the truth.
@@ -73,8 +73,7 @@ fn check(nodes: usize, off_ms: i64, is_for_ever: bool, when: When) {
         delays.join("\n"),
     );
     let scenario = Scenario::parse("clocks.toml", &text, &[]).unwrap_or_else(|error| panic!("{error}"));
-    let finished = crate::run_pinned("clocks", &scenario, 1, &mut |_| {}).expect("the scenario was checked");
-    let report = finished.report;
+    let report = crate::simulate(&scenario, 1).report;
     assert_eq!(
         report.judgement(),
         Judgement::Pass,

@@ -296,7 +296,7 @@ fn help_and_version_are_no_mistakes_and_help_has_examples() {
 fn every_bundled_scenario_is_listed_with_its_description() {
     let ended = simulator(&["list"]);
     assert_eq!(ended.status, 0);
-    for (name, description) in plimsoll_sim::bundled::descriptions() {
+    for (name, description) in plimsoll_sim::internal::bundled::descriptions() {
         let line = ended
             .out
             .lines()
@@ -327,7 +327,9 @@ fn a_history_of_unknown_form_is_refused_before_the_run() {
 
 #[test]
 fn a_missing_scenario_is_named_with_those_that_there_are() {
-    let known = plimsoll_sim::bundled::SCENARIOS.first().map_or("", |(name, _)| name);
+    let known = plimsoll_sim::internal::bundled::SCENARIOS
+        .first()
+        .map_or("", |(name, _)| name);
     assert_unusable(&["run", "no-such-scenario"], &["no-such-scenario", known]);
     assert_unusable(&["run", "no/such/file.toml"], &["no/such/file.toml", "cannot be read"]);
 }
@@ -441,4 +443,61 @@ fn places_for_replicas_are_proposed_and_a_wish_that_cannot_be_is_named() {
     );
     let file = folder.scenario("client = { eu-west-1 = 2 }");
     assert_unusable(&["place", "--clients", &file], &[&file, "unknown field `client`"]);
+}
+
+/// The report of a run, without what depends on the file's name or on the machine's speed.
+fn report_of(folder: &Folder, arguments: &[&str]) -> serde_json::Value {
+    let json = folder.file("report.json");
+    let ended = simulator(&[&["run", "--json", &json], arguments].concat());
+    assert!(ended.status <= 1, "{}", ended.error);
+    let text = fs::read_to_string(json).expect("the report is written");
+    let mut report: serde_json::Value = serde_json::from_str(&text).expect("the report is JSON");
+    for key in ["scenario", "wall_seconds", "events_per_second"] {
+        report[key].take();
+    }
+    report
+}
+
+#[test]
+fn a_copy_of_a_bundled_swarm_runs_the_same_test() {
+    let folder = Folder::new("copy");
+    let copy = folder.scenario(include_str!("../scenarios/swarm.toml"));
+    let run = |name: &str, more: &[&str]| report_of(&folder, &[&[name, "--set", "world.load_s=3"], more].concat());
+    let bundled = run("swarm", &[]);
+    assert_eq!(bundled["checks"]["progress"], "pass");
+    assert_eq!(run(&copy, &[]), bundled);
+
+    let unasked = ["--set", "features.drawn=false", "--set", "checks.fail_on_stall=false"];
+    let plain = run(&copy, &unasked);
+    assert!(plain["trace_hash"] != bundled["trace_hash"] && plain["checks"]["progress"].is_null());
+    let flags = ["--draw-features", "--fail-on-stall"];
+    assert_eq!(run(&copy, &[&unasked[..], &flags].concat()), bundled);
+}
+
+/// With a failure timeout of ten minutes, the pause of a coordinator is a stall.
+#[test]
+fn a_shrunk_scenario_fails_without_the_flags_of_its_sweep() {
+    let folder = Folder::new("shrunk-flags");
+    let scenario = folder.scenario(
+        "[world]
+        regions = ['here']
+        nodes_per_region = 3
+        load_s = 14
+        profile = { active_tick_ms = 30, suspect_after_ms = 600_000 }
+        [workload]
+        clients_per_region = 3
+        arrivals.closed.think_ms = 200
+        deadline_ms = 1000
+        [faults]
+        pause = [{ place = 1, at_s = 1, for_s = 13 }]",
+    );
+    let sweep = ["sweep", &scenario, "--seeds", "1..2", "--shrink-to", &folder.file("")];
+    let ended = simulator(&[&sweep[..], &["--fail-on-stall", "--draw-features"]].concat());
+    assert_eq!(ended.status, 1, "{}", ended.error);
+    let (_, replay) = ended.error.split_once("plimsoll-sim run ").unwrap();
+    let shrunk = replay.trim_end().strip_suffix(" --seed 1").unwrap();
+    assert_eq!(report_of(&folder, &[shrunk])["checks"]["progress"], "fail");
+    let saved: toml::Table = fs::read_to_string(shrunk).unwrap().parse().unwrap();
+    assert_eq!(saved["checks"]["strict"].as_bool(), Some(true));
+    assert_eq!(saved["features"]["drawn"].as_bool(), Some(false));
 }

@@ -1,8 +1,8 @@
 //! Scenarios of deployments: each key has the effect that it promises, and nonsense is refused.
 
-use plimsoll_sim::bundled;
-use plimsoll_sim::report::Judgement;
-use plimsoll_sim::run::{Finished, run};
+use plimsoll_sim::internal::bundled;
+use plimsoll_sim::internal::report::Judgement;
+use plimsoll_sim::internal::run::{Finished, run};
 use plimsoll_sim::scenario::{Scenario, ScenarioError};
 use plimsoll_workload::history::Phase;
 

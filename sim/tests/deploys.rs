@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use plimsoll::prelude::*;
 use plimsoll::schedule::{FAILURES, JOBS};
+use plimsoll_sim::Kit;
+use plimsoll_sim::internal::bundled;
 use plimsoll_sim::kit::{Passed, State, sometimes};
 use plimsoll_sim::scenario::{ClientKind, FaultClass};
-use plimsoll_sim::{Kit, bundled};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

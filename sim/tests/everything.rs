@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use plimsoll::prelude::*;
-use plimsoll_sim::internal::{KitFeatures, Spread, make_room_for_sickness, run_once, with_features};
-use plimsoll_sim::scenario::{ClientKind, FaultClass, Scenario};
-use plimsoll_sim::{Kit, bundled, swarm};
+use plimsoll_sim::Kit;
+use plimsoll_sim::internal::swarm;
+use plimsoll_sim::internal::{KitConfig, make_room_for_sickness, run_once};
+use plimsoll_sim::scenario::{ClientKind, Damage, FaultClass, FeaturesConfig, Scenario};
 use plimsoll_workload::WorkloadKind;
 use plimsoll_workload::random::Seed;
 
@@ -19,16 +20,19 @@ use crate::actions::{Provider, with_orders, with_payments};
 use crate::boards::{check_boards, with_boards};
 use crate::majority::draw_for_deploys;
 use crate::partitions::{PRICES, build, check_books};
-use crate::{chosen_seeds, show_chosen_logs, some_of};
+use crate::{chosen_seeds, plain_swarm, show_chosen_logs, some_of};
 
 /// What a seed adds to its world and its faults.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct Draw {
     seed: u64,
     has_groups: bool,
     deploys: bool,
     has_actions: bool,
-    features: KitFeatures,
+    is_damaged: bool,
+    has_sickness: bool,
+    features: FeaturesConfig,
+    kit: KitConfig,
 }
 
 impl Draw {
@@ -39,34 +43,41 @@ impl Draw {
         let diverges = !is_damaged && Seed(seed).stream("divergence").chance(0.35);
         let has_sickness = !is_damaged && !diverges && Seed(seed).stream("is-sick").chance(0.6);
         let may_lose = deploys && !has_groups && !is_damaged && !diverges && !has_sickness;
-        let features = KitFeatures {
-            has_live_queries,
-            damage: is_damaged.then_some(Spread::AllButOne),
+        let deploys_freely = deploys && random.chance(0.5);
+        let features = FeaturesConfig {
+            live_queries: has_live_queries,
+            cold: random.chance(0.4),
+            feed: ["orders", "ledger"]
+                .get(random.below(3) as usize)
+                .map(ToString::to_string),
+            late_rules: Seed(seed).stream("has-late-rules").chance(0.5),
+            ..FeaturesConfig::default()
+        };
+        let kit = KitConfig {
             is_compiled_separately: deploys && is_separate,
-            deploys_freely: deploys && random.chance(0.5),
-            is_cold: random.chance(0.4),
-            fed_table: ["orders", "ledger"].get(random.below(3) as usize).copied(),
+            deploys_freely,
             diverges,
-            has_sickness,
-            has_late_rules: Seed(seed).stream("has-late-rules").chance(0.5),
             stops_in_call: Seed(seed).stream("stops").chance(0.3),
             loses_evaluator: may_lose && Seed(seed).stream("loss").chance(0.4),
             // Long enough for what was due at the moment of the backup, and for a deploy.
             afterlife: Some(Duration::from_secs(4)),
-            ..KitFeatures::default()
+            ..KitConfig::default()
         };
         Self {
             seed,
             has_groups,
             deploys,
             has_actions: Seed(seed).stream("actions").chance(0.5),
+            is_damaged,
+            has_sickness,
             features,
+            kit,
         }
     }
 
-    fn scenario(self) -> Scenario {
+    fn scenario(&self) -> Scenario {
         use FaultClass::*;
-        let mut scenario = bundled::load(if self.has_groups { "groups-swarm" } else { "swarm" }, &[]).unwrap();
+        let mut scenario = plain_swarm(if self.has_groups { "groups-swarm" } else { "swarm" });
         // With this kind no keys of the bundled workloads are placed in groups.
         scenario.workload.kind = WorkloadKind::Transfer;
         scenario.world.load_s = if self.deploys { 12.0 } else { 8.0 };
@@ -75,7 +86,7 @@ impl Draw {
         config.ticks_ms = Some(if self.has_groups { [25.0, 30.0] } else { [15.0, 20.0] });
         // Damage spares one replica, and a fault that lasts could take that last good copy away. A
         // replica that has diverged is such a fault itself.
-        let is_damaged = self.features.damage.is_some() || self.features.diverges;
+        let is_damaged = self.is_damaged || self.kit.diverges;
         let lasting = [
             DiskRot,
             DiskLost,
@@ -87,7 +98,7 @@ impl Draw {
         ];
         config.classes.retain(|class| !is_damaged || !lasting.contains(class));
         // The loss of an evaluator must leave a majority.
-        let is_calm = self.features.loses_evaluator;
+        let is_calm = self.kit.loses_evaluator;
         if is_calm {
             config.classes = vec![Loss, SlowCpu];
         }
@@ -95,16 +106,20 @@ impl Draw {
             true => draw_for_deploys(&scenario, self.seed),
             false => swarm::draw(&scenario, self.seed),
         };
-        if self.features.has_sickness {
+        if self.has_sickness {
             make_room_for_sickness(&mut drawn.faults);
         }
         drawn
             .faults
             .crash
             .retain(|crash| !is_calm && (!is_damaged || crash.restart_after_s.is_some()));
+        drawn.faults.lasting = self.has_sickness;
+        drawn.faults.damage = self.is_damaged.then_some(Damage::AllButOne);
+        drawn.features = self.features.clone();
+        drawn.kit = self.kit;
         drawn.world.client = ClientKind::Library;
         // A divergence needs some calm seconds, and then a deploy.
-        drawn.world.load_s += if self.features.diverges { 9.0 } else { 0.0 };
+        drawn.world.load_s += if self.kit.diverges { 9.0 } else { 0.0 };
         drawn
             .world
             .groups
@@ -113,7 +128,7 @@ impl Draw {
         drawn
     }
 
-    fn kit(self) -> Kit {
+    fn kit(&self) -> Kit {
         let watched = |kit: Kit| kit.weighted(2, |random| set_watched(random.below(12), random.below(8)));
         let provider = Provider::default();
         let extended = |kit| {
@@ -126,19 +141,20 @@ impl Draw {
         let mut kit = extended(with_boards(build::<false>()));
         if self.deploys {
             let next = extended(with_boards(build::<true>()));
-            kit = kit.deploying(if self.features.has_late_rules && self.has_groups {
+            kit = kit.deploying(if self.features.late_rules && self.has_groups {
                 crate::late_rules::with_reviews(next)
             } else {
                 next
             });
         }
         let drawn = self.scenario();
-        with_features(kit, self.features)
-            .fail_on_any_stall()
+        kit.fail_on_any_stall()
             .at_end("the boards agree", |state, _| check_boards(state))
             .at_end("the books agree", |state, _| check_books(state))
             .scenario(move |scenario| {
                 (scenario.world, scenario.faults) = (drawn.world.clone(), drawn.faults.clone());
+                scenario.features = drawn.features.clone();
+                scenario.kit = drawn.kit;
                 scenario.workload.clients_per_region = 8_usize.div_ceil(drawn.world.regions.len());
                 scenario.workload.retry_wait_ms = 100.0;
             })
@@ -262,7 +278,7 @@ fn all_features_hold_together_in_many_seeds() {
 #[test]
 #[ignore = "a sweep of the long tier"]
 fn a_query_runs_only_in_the_build_that_is_active_in_its_snapshot() {
-    let has_both = |draw: &Draw| draw.deploys && draw.features.has_live_queries;
+    let has_both = |draw: &Draw| draw.deploys && draw.features.live_queries;
     sweep(some_of(1..101).map(Draw::of).filter(has_both));
 }
 
@@ -274,5 +290,5 @@ fn late_rules_hold_beside_all_features() {
         .into_iter()
         .flat_map(|(_, seeds)| seeds);
     let draws = seeds.map(Draw::of);
-    assert!(sweep(draws.filter(|draw| draw.has_groups && draw.features.has_late_rules)).contains_key("new-map"));
+    assert!(sweep(draws.filter(|draw| draw.has_groups && draw.features.late_rules)).contains_key("new-map"));
 }

@@ -1,16 +1,16 @@
 //! One machine dies, stands still or limps, and what that costs the clients of the others: the
 //! bundled scenarios of `fail-over`, for each machine that it may be.
 
-use plimsoll_sim::bundled;
-use plimsoll_sim::report::Judgement;
-use plimsoll_sim::run::Finished;
+use plimsoll_sim::internal::bundled;
+use plimsoll_sim::internal::report::Judgement;
+use plimsoll_sim::internal::run::Finished;
 
 /// Runs a bundled scenario with these settings. It must pass all its checks, also that of the
 /// longest time without a commit.
 fn passes(name: &str, settings: &[&str]) -> Finished {
     let given: Vec<String> = settings.iter().map(|setting| (*setting).to_owned()).collect();
     let scenario = bundled::load(name, &given).unwrap_or_else(|error| panic!("{error}"));
-    let finished = crate::run_pinned(name, &scenario, 1, &mut |_| {}).expect("it was checked");
+    let finished = crate::simulate(&scenario, 1);
     let (violations, undecided) = (&finished.report.violations, &finished.report.undecided);
     assert_eq!(
         finished.report.judgement(),

@@ -6,9 +6,9 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
-use plimsoll_sim::calibration::Calibration;
+use plimsoll_sim::internal::calibration::Calibration;
+use plimsoll_sim::internal::study::Earlier;
 use plimsoll_sim::scenario::Scenario;
-use plimsoll_sim::study::Earlier;
 
 const SCENARIO: &str = "[world]\nregions = [\"west\", \"east\"]\nload_s = 0.2\ndelays_file = \"delays.csv\"\n";
 const MATRIX: &str = "from,west,east\nwest,0.3,70.5\neast,71,0.4\n";

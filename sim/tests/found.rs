@@ -62,7 +62,7 @@ fn ring(clients: usize) -> Kit {
         runs_max: 10_000,
         ..Staging::default()
     };
-    crate::pinned(Kit::new())
+    Kit::new()
         .clients(clients)
         .staging(staging)
         .workload(|random| turn(random.below(PLACES)))
@@ -152,7 +152,7 @@ fn indexes_agree(state: &State<'_>) -> Result<(), String> {
 
 fn users() -> Kit {
     // An end is swept up to eight seconds later.
-    crate::pinned(Kit::new())
+    Kit::new()
         .seconds(10)
         .weighted(3, |random| {
             let email = random.below(12) as u8;

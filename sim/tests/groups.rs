@@ -7,13 +7,12 @@ use std::path::Path;
 
 use plimsoll::id::GroupId;
 use plimsoll_core::groups::GroupBug;
-use plimsoll_sim::bundled;
-use plimsoll_sim::internal::Options;
-use plimsoll_sim::report::Judgement;
-use plimsoll_sim::run::Finished;
+use plimsoll_sim::internal::bundled;
+use plimsoll_sim::internal::report::Judgement;
+use plimsoll_sim::internal::run::Finished;
 use plimsoll_sim::scenario::{Scenario, ScenarioError};
 
-use crate::PINNED;
+use crate::simulate;
 
 /// Loads a bundled scenario. Blanks separate the settings.
 pub(crate) fn load(name: &str, settings: &str) -> Result<Scenario, ScenarioError> {
@@ -23,19 +22,14 @@ pub(crate) fn load(name: &str, settings: &str) -> Result<Scenario, ScenarioError
     )
 }
 
+/// Runs a bundled scenario. A swarm draws no features, which would make its runs several times as long.
 pub(crate) fn finished(name: &str, settings: &str, seed: u64) -> Finished {
-    PINNED
-        .run(name, &load(name, settings).unwrap(), seed, |_| {}, &mut |_| {})
-        .unwrap()
+    simulate(&load(name, &format!("features.drawn=false {settings}")).unwrap(), seed)
 }
 
 /// Runs a seed of `groups-swarm` that once failed.
 pub(crate) fn assert_pinned_seed_passes(settings: &str, seed: u64) {
-    let scenario = load("groups-swarm", settings).unwrap();
-    let report = PINNED
-        .run("pinned", &scenario, seed, |_| {}, &mut |_| {})
-        .unwrap()
-        .report;
+    let report = finished("groups-swarm", settings, seed).report;
     assert_eq!(
         report.judgement(),
         Judgement::Pass,
@@ -46,12 +40,7 @@ pub(crate) fn assert_pinned_seed_passes(settings: &str, seed: u64) {
 }
 
 pub(crate) fn passed(name: &str, settings: &str) -> Finished {
-    passed_with(PINNED, name, settings)
-}
-
-pub(crate) fn passed_with(options: Options, name: &str, settings: &str) -> Finished {
-    let scenario = load(name, settings).unwrap();
-    let run = options.run(name, &scenario, 1, |_| {}, &mut |_| {}).unwrap();
+    let run = finished(name, settings, 1);
     assert_eq!(
         run.report.judgement(),
         Judgement::Pass,
@@ -64,10 +53,7 @@ pub(crate) fn passed_with(options: Options, name: &str, settings: &str) -> Finis
 #[test]
 #[ignore = "for the long tier"]
 fn a_transaction_that_waits_for_its_turn_leaves_a_node_that_is_cut_off() {
-    let scenario = load("groups-swarm", "").unwrap();
-    let options = Options::of("groups-swarm", &scenario);
-    let run = options.run("groups-swarm", &scenario, 398, |_| {}, &mut |_| {});
-    let report = run.unwrap().report;
+    let report = simulate(&load("groups-swarm", "").unwrap(), 398).report;
     assert!(report.faults.contains_key("lasting-cut"));
     assert_eq!(report.judgement(), Judgement::Pass, "{:?}", report.violations);
 }
@@ -255,6 +241,9 @@ fn each_bug_between_groups_breaks_its_invariant() {
             GroupBug::HomeByKey => continue,
             // See `moves.rs`.
             GroupBug::LearnerForgotten | GroupBug::EarlyDelete => continue,
+            // See `chains.rs`, and the walks of the model.
+            other if GroupBug::OF_CHAINS.contains(other) || GroupBug::OF_LATE_RULES.contains(other) => continue,
+            other => panic!("no test catches {other}"),
         };
         assert_caught(&bug.to_string(), scenario, invariant);
     }

@@ -6,40 +6,34 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use plimsoll_sim::bundled;
-use plimsoll_sim::internal::{self, Spread};
+use plimsoll_sim::scenario::Damage;
 use plimsoll_sim::scenario::FaultClass::*;
-use plimsoll_sim::world::World;
 
-use crate::{PINNED, some_of};
+use crate::{plain_swarm, simulate, some_of};
 
 /// Odd seeds damage all replicas. Even ones spare one, and crash nodes before they have healed.
 fn sweep(name: &str, seeds: Range<u64>) {
     let (mut faults, mut failed) = (BTreeMap::<String, u64>::new(), Vec::new());
     for seed in seeds.clone() {
-        let spread = [Spread::AllButOne, Spread::Everywhere][seed as usize % 2];
-        let mut scenario = bundled::load(name, &[]).unwrap();
+        let damage = [Damage::AllButOne, Damage::Everywhere][seed as usize % 2];
+        let mut scenario = plain_swarm(name);
         let swarm = scenario.swarm.as_mut().unwrap();
         swarm.ticks_ms = Some([10.0, 25.0]);
         swarm.classes = vec![Loss, Duplicate, Reorder, Late, Pause, CutSymmetric, SlowDisk, SlowCpu];
         swarm.classes.extend(
             [Crash, CrashAtSync, Resign]
                 .into_iter()
-                .filter(|_| spread == Spread::AllButOne),
+                .filter(|_| damage == Damage::AllButOne),
         );
         // A node that stayed down could take the last good copy with it.
-        let mut scenario = plimsoll_sim::swarm::draw(&scenario, seed);
+        let mut scenario = plimsoll_sim::internal::swarm::draw(&scenario, seed);
         scenario
             .faults
             .crash
-            .retain(|crash| crash.restart_after_s.is_some() && spread == Spread::AllButOne);
-        let prepare = |world: &mut World<_>| {
-            if seed % 3 == 0 {
-                world.limit_memory(256 << 10);
-            }
-            internal::let_rot(world, spread, seed);
-        };
-        let report = PINNED.run(name, &scenario, seed, prepare, &mut |_| {}).unwrap().report;
+            .retain(|crash| crash.restart_after_s.is_some() && damage == Damage::AllButOne);
+        scenario.faults.damage = Some(damage);
+        scenario.world.memory_bytes = (seed % 3 == 0).then_some(256 << 10);
+        let report = simulate(&scenario, seed).report;
         report
             .faults
             .into_iter()

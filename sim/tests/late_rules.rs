@@ -4,7 +4,7 @@
 
 use plimsoll::prelude::*;
 use plimsoll_sim::Kit;
-use plimsoll_sim::internal::{Features, Options, run_once};
+use plimsoll_sim::internal::run_once;
 use plimsoll_sim::scenario::ClientKind;
 use serde::{Deserialize, Serialize};
 
@@ -45,12 +45,8 @@ pub(crate) fn with_reviews(kit: Kit) -> Kit {
 
 /// Whether a seed of the swarm of groups passes with these settings, and how many rules it has added.
 fn swarm(seed: u64, settings: &str) -> (bool, u64) {
-    let options = Options {
-        fails_on_stall: true,
-        features: Features::Drawn,
-    };
     let scenario = crate::groups::load("groups-swarm", settings).unwrap();
-    let run = options.run("late", &scenario, seed, |_| {}, &mut |_| {}).unwrap();
+    let run = crate::simulate(&scenario, seed);
     let placed = run.report.faults.get("late-rule").copied();
     (run.report.violations.is_empty(), placed.unwrap_or_default())
 }

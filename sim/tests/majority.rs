@@ -6,14 +6,15 @@
 
 use std::collections::BTreeMap;
 
-use plimsoll_sim::internal::{KitFeatures, make_room_for_sickness, run_once, with_features};
+use plimsoll_sim::Kit;
+use plimsoll_sim::internal::swarm;
+use plimsoll_sim::internal::{KitConfig, make_room_for_sickness, run_once};
 use plimsoll_sim::scenario::{ClientKind, FaultClass, Scenario};
-use plimsoll_sim::{Kit, bundled, swarm};
 use plimsoll_workload::WorkloadKind;
 use plimsoll_workload::random::Seed;
 
 use crate::deploys::shop_with_coupons;
-use crate::{chosen_seeds, show_chosen_logs, some_of};
+use crate::{chosen_seeds, plain_swarm, show_chosen_logs, some_of};
 
 /// Draws until every node is a member of the root group, as in each cluster that can be deployed to.
 pub(crate) fn draw_for_deploys(scenario: &Scenario, seed: u64) -> Scenario {
@@ -28,7 +29,9 @@ struct Draw {
     has_groups: bool,
     /// The swarm's crashes and partitions are left out, so that a lost node leaves a majority.
     is_calm: bool,
-    features: KitFeatures,
+    is_cold: bool,
+    has_sickness: bool,
+    kit: KitConfig,
 }
 
 impl Draw {
@@ -38,27 +41,27 @@ impl Draw {
             [0.35, 0.6, 0.5, 0.7, 0.3, 0.3].map(|share| random.chance(share));
         let [has_sickness, is_bad, stops_in_call] = [0.4, 0.3, 0.3].map(|share| random.chance(share));
         let has_bad_build = is_bad && !has_sickness;
-        let features = KitFeatures {
+        let kit = KitConfig {
             deploys_freely: true,
-            is_cold,
             is_compiled_separately: is_separate,
             loses_evaluator: is_calm && loses && !has_sickness && !has_bad_build,
             has_poison_call: is_calm && is_poisoned && !has_sickness,
-            has_sickness,
             has_bad_build,
             stops_in_call,
-            ..KitFeatures::default()
+            ..KitConfig::default()
         };
         Self {
             seed,
             has_groups,
             is_calm,
-            features,
+            is_cold,
+            has_sickness,
+            kit,
         }
     }
 
     fn scenario(self) -> Scenario {
-        let mut scenario = bundled::load(if self.has_groups { "groups-swarm" } else { "swarm" }, &[]).unwrap();
+        let mut scenario = plain_swarm(if self.has_groups { "groups-swarm" } else { "swarm" });
         (scenario.workload.kind, scenario.world.load_s) = (WorkloadKind::Transfer, 12.0);
         let config = scenario.swarm.as_mut().unwrap();
         // A run costs by its ticks, so these are few and long.
@@ -68,7 +71,7 @@ impl Draw {
         }
         let mut drawn = draw_for_deploys(&scenario, self.seed);
         // A poison call that trusts a lost member waits for an operator.
-        if self.features.has_sickness || self.features.has_bad_build {
+        if self.has_sickness || self.kit.has_bad_build {
             make_room_for_sickness(&mut drawn.faults);
         }
         if self.is_calm {
@@ -84,6 +87,7 @@ impl Draw {
                 Vec::from_iter((0..groups.count).map(|group| [1, 2, 3].map(|zone| member(group, zone)).to_vec()));
             groups.fronts.clear();
         }
+        drawn.faults.lasting = self.has_sickness;
         drawn.world.client = ClientKind::Library;
         drawn
     }
@@ -103,13 +107,13 @@ impl Draw {
         } else {
             shop_with_coupons::<1>(0.0)
         };
-        with_features(shop, self.features)
-            .fail_on_any_stall()
-            .scenario(move |scenario| {
-                (scenario.world, scenario.faults) = (drawn.world.clone(), drawn.faults.clone());
-                scenario.workload.clients_per_region = 6_usize.div_ceil(drawn.world.regions.len());
-                scenario.workload.retry_wait_ms = 100.0;
-            })
+        shop.fail_on_any_stall().scenario(move |scenario| {
+            (scenario.world, scenario.faults) = (drawn.world.clone(), drawn.faults.clone());
+            scenario.features.cold = self.is_cold;
+            scenario.kit = self.kit;
+            scenario.workload.clients_per_region = 6_usize.div_ceil(drawn.world.regions.len());
+            scenario.workload.retry_wait_ms = 100.0;
+        })
     }
 }
 

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
-use plimsoll_sim::report::Judgement;
+use plimsoll_sim::internal::report::Judgement;
 
 use crate::groups::{assert_pinned_seed_passes, finished, passed};
 

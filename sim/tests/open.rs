@@ -3,13 +3,13 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
-use plimsoll_sim::bundled;
-use plimsoll_sim::report::{Judgement, Report};
+use plimsoll_sim::internal::bundled;
+use plimsoll_sim::internal::report::{Judgement, Report};
 
 fn report(scenario: &str, settings: &[&str]) -> Report {
     let settings: Vec<String> = settings.iter().map(ToString::to_string).collect();
     let scenario = bundled::load(scenario, &settings).unwrap_or_else(|error| panic!("{error}"));
-    crate::run_pinned("open", &scenario, 1, &mut |_| {}).unwrap().report
+    crate::simulate(&scenario, 1).report
 }
 
 fn failing(report: &Report) -> Vec<&str> {

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use plimsoll_sim::report::Judgement;
-use plimsoll_sim::run::Finished;
+use plimsoll_sim::internal::report::Judgement;
+use plimsoll_sim::internal::run::Finished;
 use plimsoll_sim::scenario::Scenario;
 use plimsoll_workload::history::Phase;
 use plimsoll_workload::random::Seed;
@@ -94,6 +94,7 @@ fn faults(seed: u64) -> String {
 }
 
 fn finish(seed: u64, bug: &str) -> Finished {
+    let memory_bytes = [1 << 30, 256 << 10, 32 << 10][(seed % 3) as usize];
     let text = format!(
         "[world]
         regions = ['a', 'b', 'c']
@@ -102,6 +103,9 @@ fn finish(seed: u64, bug: &str) -> Finished {
         rtt_ms = {{ a = {{ b = 2, c = 4 }}, b = {{ c = 3 }} }}
         profile = {{ base = 'lan' }}
         disk = {{ sync_us = 1000 }}
+        memory_bytes = {memory_bytes}
+        [checks]
+        readiness = true
         [workload]
         kind = 'list-append'
         keys = 40
@@ -117,13 +121,7 @@ fn finish(seed: u64, bug: &str) -> Finished {
         faults(seed)
     );
     let scenario = Scenario::parse("outage.toml", &text, &[]).unwrap_or_else(|error| panic!("{error}\n{text}"));
-    let prepare = |world: &mut plimsoll_sim::world::World<_>| {
-        world.probe_readiness();
-        world.limit_memory([1 << 30, 256 << 10, 32 << 10][(seed % 3) as usize]);
-    };
-    crate::PINNED
-        .run("outage", &scenario, seed, prepare, &mut |_| {})
-        .unwrap()
+    crate::simulate(&scenario, seed)
 }
 
 fn sweep(seeds: Range<u64>) {

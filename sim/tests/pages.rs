@@ -6,9 +6,9 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-use plimsoll_sim::page::of_placement;
-use plimsoll_sim::placement::trial::try_out;
-use plimsoll_sim::placement::{Aim, Wish, propose};
+use plimsoll_sim::internal::page::of_placement;
+use plimsoll_sim::internal::placement::trial::try_out;
+use plimsoll_sim::internal::placement::{Aim, Wish, propose};
 use serde_json::Value;
 
 fn simulator(arguments: &str) -> Command {

@@ -10,12 +10,13 @@ use plimsoll::prelude::*;
 use plimsoll::schedule::{JOBS, Job};
 use plimsoll::time::Hlc;
 use plimsoll_engine::internal::groups::implied_rules;
+use plimsoll_sim::Kit;
+use plimsoll_sim::internal::bundled;
 use plimsoll_sim::kit::{Passed, State};
 use plimsoll_sim::scenario::ClientKind;
-use plimsoll_sim::{Kit, bundled};
 use serde::{Deserialize, Serialize};
 
-use crate::{chosen_seeds, pinned, some_of};
+use crate::{chosen_seeds, some_of};
 
 const NEXT: Table<u64, u64> = Table::new("next").partitioned_by::<u64>();
 const SHIPPED: Table<u64, u64> = Table::new("shipped").partitioned_by::<u64>();
@@ -163,8 +164,7 @@ fn tenants(name: &str) -> Kit {
         (kit, swarm.world.load_s) = (kit.deploying(build::<true>()), 12.0);
     }
     swarm.world.groups.as_mut().unwrap().rules = vec![PRICES.shared()];
-    pinned(kit)
-        .clients(4)
+    kit.clients(4)
         .at_end("the books agree", |state, _| check_books(state))
         .scenario(move |scenario| {
             swarm.world.clone_into(&mut scenario.world);
@@ -236,9 +236,7 @@ fn pad(tx: &mut Evaluation<'_>, rows: u64) -> Result<(), Abort> {
 
 #[test]
 fn the_kit_reads_a_state_of_several_pages() {
-    let kit = pinned(Kit::new())
-        .setup(pad(80))
-        .workload(|random| reprice(random.below(2)));
+    let kit = Kit::new().setup(pad(80)).workload(|random| reprice(random.below(2)));
     assert!(kit.groups(2).clients(2).seconds(1).seeds([1]).run().committed > 0);
 }
 
@@ -277,10 +275,10 @@ fn idle_groups_send_little() {
             "workload.clients_per_region=2",
         ];
         let scenario = bundled::load("lan", &settings.map(str::to_owned)).unwrap();
-        let finished = crate::run_pinned("lan", &scenario, 1, &mut |_| {}).unwrap();
+        let finished = crate::simulate(&scenario, 1);
         assert_eq!(
             (finished.report.judgement(), finished.epoch_changes),
-            (plimsoll_sim::report::Judgement::Pass, 0)
+            (plimsoll_sim::internal::report::Judgement::Pass, 0)
         );
         finished
             .report

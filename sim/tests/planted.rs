@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use plimsoll_sim::report::Judgement;
+use plimsoll_sim::internal::report::Judgement;
 use plimsoll_sim::scenario::Scenario;
 
 /// The checks that fail in a short run of a bundled scenario with these settings.
@@ -14,9 +14,7 @@ fn failing(scenario: &str, settings: &[&str]) -> Vec<String> {
     let short = ["world.load_s=6", "world.warm_up_s=0", "world.drain_s=10"];
     let settings: Vec<String> = short.iter().chain(settings).map(ToString::to_string).collect();
     let scenario = Scenario::load(&path, &settings).unwrap_or_else(|error| panic!("{error}"));
-    let finished =
-        crate::run_pinned("planted", &scenario, 1, &mut |_| {}).unwrap_or_else(|problems| panic!("{problems:?}"));
-    let checks = finished.report.checks.into_iter();
+    let checks = crate::simulate(&scenario, 1).report.checks.into_iter();
     let failed = checks.filter(|(_, judgement)| *judgement == Judgement::Fail);
     failed.map(|(name, _)| name).collect()
 }

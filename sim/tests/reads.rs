@@ -6,11 +6,10 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use plimsoll_sim::report::Report;
-use plimsoll_sim::run::run_prepared;
-use plimsoll_sim::{bundled, internal};
+use plimsoll_sim::internal::bundled;
+use plimsoll_sim::internal::report::Report;
 
-use crate::{chosen_seeds, some_of};
+use crate::{chosen_seeds, plain_swarm, simulate, some_of};
 
 /// What the clients of a sweep do.
 #[derive(Clone, Copy)]
@@ -24,22 +23,18 @@ enum Load {
 /// Runs the seeds, and requires that each of `expected` happens more than once for each.
 fn sweep(name: &str, seeds: Range<u64>, load: Load, expected: &[&str]) {
     let (mut counts, mut failed) = (BTreeMap::<String, u64>::new(), Vec::new());
-    let mut scenario = bundled::load(name, &[]).unwrap();
-    if let Load::MostlyReads = load {
-        scenario.workload.strict_reads = 0.98;
+    let mut scenario = plain_swarm(name);
+    scenario.features.quorum_reads = true;
+    match load {
+        Load::Live => scenario.features.live_queries = true,
+        Load::MostlyReads => scenario.workload.strict_reads = 0.98,
     }
     for seed in seeds.clone() {
         // Further seeds are shorter, and tick more slowly.
         if seed > 200 {
             (scenario.world.load_s, scenario.swarm.as_mut().unwrap().ticks_ms) = (6.0, Some([10.0, 25.0]));
         }
-        let prepare = |world: &mut _| match load {
-            Load::Live => internal::add_readers(world, seed),
-            Load::MostlyReads => internal::set_read_machines(world, true),
-        };
-        let report = run_prepared(name, &scenario, seed, prepare, &mut |_| {})
-            .unwrap()
-            .report;
+        let report = simulate(&scenario, seed).report;
         for (kind, times) in report.faults {
             *counts.entry(kind).or_default() += times;
         }
@@ -79,8 +74,7 @@ fn passed(name: &str, settings: &[&str]) -> Report {
     let common = ["world.client=\"library\"", "world.warm_up_s=1"];
     let settings = Vec::from_iter(common.iter().chain(settings).map(ToString::to_string));
     let scenario = bundled::load(name, &settings).unwrap();
-    let prepare = |world: &mut _| internal::set_read_machines(world, true);
-    let report = run_prepared(name, &scenario, 1, prepare, &mut |_| {}).unwrap().report;
+    let report = simulate(&scenario, 1).report;
     assert!(report.violations.is_empty(), "{:#?}", report.violations);
     report
 }

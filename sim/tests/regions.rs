@@ -4,11 +4,10 @@
 
 use std::collections::BTreeSet;
 
-use plimsoll_sim::bundled;
-use plimsoll_sim::delays::Delays;
-use plimsoll_sim::internal::limits_ms;
-use plimsoll_sim::report::Judgement;
-use plimsoll_sim::run::Finished;
+use plimsoll_sim::internal::bundled;
+use plimsoll_sim::internal::delays::Delays;
+use plimsoll_sim::internal::report::Judgement;
+use plimsoll_sim::internal::run::Finished;
 use plimsoll_sim::scenario::{DelayTable, Scenario};
 use plimsoll_workload::random::Seed;
 
@@ -18,7 +17,7 @@ const OVERHEAD_MS: f64 = 3.0;
 fn passed(name: &str, settings: &[&str]) -> (Scenario, Finished) {
     let settings = Vec::from_iter(settings.iter().map(|setting| (*setting).to_owned()));
     let scenario = bundled::load(name, &settings).unwrap();
-    let finished = crate::STRICT.run(name, &scenario, 1, |_| {}, &mut |_| {}).unwrap();
+    let finished = crate::simulate(&scenario, 1);
     let report = &finished.report;
     assert_eq!(
         report.judgement(),
@@ -38,7 +37,7 @@ fn ratios(regions: &[&str], more: &[&str]) -> Vec<f64> {
         "world.warm_up_s=2",
         "workload.arrivals.open.rate_per_s=2.0",
     ];
-    let (scenario, finished) = passed("three-regions", &[&load, more].concat());
+    let (_, finished) = passed("three-regions", &[&load, more].concat());
     let ratio = |(region, limit_ms): (String, f64)| {
         let (_, measured) = finished
             .report
@@ -48,7 +47,7 @@ fn ratios(regions: &[&str], more: &[&str]) -> Vec<f64> {
             .unwrap();
         (measured.commit_ms.p50.unwrap() - OVERHEAD_MS) / limit_ms
     };
-    limits_ms(&scenario).into_iter().map(ratio).collect()
+    finished.report.limit_ms.clone().into_iter().map(ratio).collect()
 }
 
 #[test]
@@ -125,10 +124,11 @@ fn distant_neighbours_get_a_backlog_from_the_members_that_are_done() {
         clients_per_region = 200
         deadline_ms = 20_000
         quiet_regions = ['far']
-        arrivals.closed.think_ms = 1000";
+        arrivals.closed.think_ms = 1000
+        [checks]
+        fail_on_stall = true";
     let scenario = Scenario::parse("neighbours.toml", text, &[]).unwrap();
-    let run = crate::STRICT.run("neighbours", &scenario, 1, |_| {}, &mut |_| {});
-    let report = run.unwrap().report;
+    let report = crate::simulate(&scenario, 1).report;
     assert_eq!(report.judgement(), Judgement::Pass, "{:?}", report.violations);
     assert!(report.transactions.committed > 60, "{:?}", report.transactions);
     // The run ends when every replica has caught up.

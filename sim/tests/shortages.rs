@@ -1,21 +1,13 @@
 //! The default swarm withholds what the core needs from its host.
 
-use plimsoll_sim::bundled;
-use plimsoll_sim::internal::{Features, Options};
+use plimsoll_sim::internal::bundled;
 
 #[test]
 fn the_swarm_withholds_descriptors_and_threads_and_every_check_holds() {
     let scenario = bundled::load("swarm", &[]).unwrap();
-    let options = Options {
-        fails_on_stall: true,
-        features: Features::Drawn,
-    };
     let mut missing = vec!["no-descriptor", "no-thread"];
     let has_met_all = (1..60).any(|seed| {
-        let report = options
-            .run("swarm", &scenario, seed, |_| {}, &mut |_| {})
-            .unwrap()
-            .report;
+        let report = crate::simulate(&scenario, seed).report;
         assert!(report.violations.is_empty(), "seed {seed}: {:?}", report.violations);
         missing.retain(|fault| !report.faults.contains_key(*fault));
         missing.is_empty()

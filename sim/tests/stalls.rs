@@ -2,10 +2,11 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use plimsoll::thunk::Increment;
-use plimsoll_sim::internal::{Options, run_once};
-use plimsoll_sim::report::{Judgement, Report};
+use plimsoll_sim::Kit;
+use plimsoll_sim::internal::bundled;
+use plimsoll_sim::internal::report::{Judgement, Report};
+use plimsoll_sim::internal::run_once;
 use plimsoll_sim::scenario::Scenario;
-use plimsoll_sim::{Kit, bundled};
 
 /// Three nodes, of which these are paused from the first second to the fourteenth.
 fn with_paused(nodes: &[u32], suspect_after_ms: u32) -> Scenario {
@@ -32,12 +33,10 @@ fn with_paused(nodes: &[u32], suspect_after_ms: u32) -> Scenario {
     Scenario::parse("paused.toml", &text, &[]).unwrap()
 }
 
-fn report(scenario: &Scenario, fails_on_stall: bool) -> Report {
-    let options = Options {
-        fails_on_stall,
-        ..Options::default()
-    };
-    options.run("paused", scenario, 1, |_| {}, &mut |_| {}).unwrap().report
+fn report(scenario: &Scenario, fail_on_stall: bool) -> Report {
+    let mut scenario = scenario.clone();
+    scenario.checks.fail_on_stall = fail_on_stall;
+    crate::simulate(&scenario, 1).report
 }
 
 #[test]
@@ -80,10 +79,7 @@ fn a_kit_counts_a_stall_and_fails_on_it_if_asked() {
 #[test]
 fn the_swarm_fails_with_a_failure_timeout_of_ten_minutes() {
     let scenario = bundled::load("swarm", &["world.profile.suspect_after_ms=600000".to_owned()]).unwrap();
-    let stalls = |seed| {
-        let finished = Options::of("swarm", &scenario).run("swarm", &scenario, seed, |_| {}, &mut |_| {});
-        finished.unwrap().report.checks["progress"] == Judgement::Fail
-    };
+    let stalls = |seed| crate::simulate(&scenario, seed).report.checks["progress"] == Judgement::Fail;
     assert!((1..21).any(stalls));
 }
 

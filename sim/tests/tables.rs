@@ -13,13 +13,14 @@ use plimsoll::table::catalog::TABLES;
 use plimsoll::table::{IndexedTable, Indexing};
 use plimsoll::time::Hlc;
 use plimsoll_core::thunk::DeleteRanges;
-use plimsoll_sim::clock::START_UNIX_MS;
+use plimsoll_sim::Kit;
+use plimsoll_sim::internal::bundled;
+use plimsoll_sim::internal::clock::START_UNIX_MS;
 use plimsoll_sim::kit::{State, sometimes};
-use plimsoll_sim::{Kit, bundled};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::{chosen_seeds, pinned, some_of};
+use crate::{chosen_seeds, some_of};
 
 /// The rows before the deploy. They are long, so that few of them make a build of several batches.
 const OLD_ROWS: Range<u64> = 0..24;
@@ -199,21 +200,21 @@ fn sweep(kit: Kit, seeds: Range<u64>) {
 
 #[test]
 fn tables_and_jobs_hold_under_faults() {
-    sweep(pinned(Kit::new()), 0..6);
+    sweep(Kit::new(), 0..6);
 }
 
 #[test]
 fn tables_and_jobs_hold_under_faults_with_groups() {
-    sweep(pinned(Kit::new()).groups(2), 0..4);
+    sweep(Kit::new().groups(2), 0..4);
 }
 
 #[test]
 #[ignore = "1,000 seeds: with --release in some minutes"]
 fn a_thousand_seeds() {
     std::thread::scope(|scope| {
-        scope.spawn(|| sweep(pinned(Kit::new()), some_of(0..750)));
-        sweep(pinned(Kit::new()), some_of(750..1_000));
-        sweep(pinned(Kit::new()).groups(3), some_of(0..100));
+        scope.spawn(|| sweep(Kit::new(), some_of(0..750)));
+        sweep(Kit::new(), some_of(750..1_000));
+        sweep(Kit::new().groups(3), some_of(0..100));
     });
 }
 
@@ -227,7 +228,7 @@ fn timers(name: &str) -> Kit {
         (6.0, [8.0, 10.0])
     };
     (swarm.world.load_s, swarm.swarm.as_mut().unwrap().ticks_ms) = (load_s, Some(ticks_ms));
-    pinned(Kit::new())
+    Kit::new()
         .scenario(move |scenario| {
             (scenario.world, scenario.swarm) = (swarm.world.clone(), swarm.swarm.clone());
             scenario.workload.retry_wait_ms = 100.0;
@@ -297,7 +298,7 @@ fn a_job_or_migration_that_panics_fails_the_test_and_a_refusal_does_not() {
     fn broken(_: &mut Evaluation<'_>, id: u64, _: u64) -> Result<(), Abort> {
         panic!("no rule for row {id}")
     }
-    for new in [|| pinned(Kit::new()), || pinned(Kit::new()).groups(2)] {
+    for new in [Kit::new, || Kit::new().groups(2)] {
         let kit = |is_careful| {
             new()
                 .clients(1)

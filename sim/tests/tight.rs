@@ -1,24 +1,16 @@
 //! The swarms with so little memory that nearly every batch is cut, in clusters that began below
 //! the floor and rise to the level of this release meanwhile.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
-
 use std::ops::Range;
 
-use plimsoll_engine::internal::level;
-use plimsoll_sim::world::World;
-use plimsoll_sim::{bundled, internal};
-
-use crate::{PINNED, some_of};
+use crate::{plain_swarm, simulate, some_of};
 
 fn sweep(name: &str, seeds: Range<u64>) {
-    let scenario = bundled::load(name, &[]).unwrap();
+    let mut scenario = plain_swarm(name);
+    scenario.world.first_level = Some(3);
     let violation = |seed: u64| {
-        let prepare = |world: &mut World<_>| {
-            world.limit_memory([128 << 10, 512 << 10][seed as usize % 2]);
-            internal::begin_at(world, level(3));
-        };
-        let report = PINNED.run(name, &scenario, seed, prepare, &mut |_| {}).unwrap().report;
+        scenario.world.memory_bytes = Some([128 << 10, 512 << 10][seed as usize % 2]);
+        let report = simulate(&scenario, seed).report;
         Some((seed, report.violations.into_iter().next()?))
     };
     let failed = Vec::from_iter(seeds.filter_map(violation));

@@ -93,7 +93,7 @@ impl Picture for Shown<'_, '_> {
 /// The data, and every condition as an invariant.
 fn loaded(size: &Size) -> Kit {
     let puts = workload::load::puts(&size.scale, LOAD).unwrap();
-    let kit = puts.into_iter().fold(crate::pinned(Kit::new()), Kit::setup);
+    let kit = puts.into_iter().fold(Kit::new(), Kit::setup);
     let kit = kit.clients(size.clients).swarm_faults().staging(Staging {
         // Key discovery retries. Every transaction is to end, and none needs so many attempts.
         runs_max: 1_000,

@@ -15,11 +15,10 @@ use plimsoll_workload::history::{Entry, Phase};
 use plimsoll_workload::random::{Seed, Stream};
 use plimsoll_workload::{Call, ListCode, Workload, build, in_second_version};
 
-use plimsoll_sim::client::{Doubts, Fleet, FleetSettings, Mix, Pace};
-use plimsoll_sim::clock::START_UNIX_MS;
-use plimsoll_sim::internal::begin_at;
+use plimsoll_sim::internal::client::{Doubts, Fleet, FleetSettings, Mix, Pace};
+use plimsoll_sim::internal::clock::START_UNIX_MS;
+use plimsoll_sim::internal::world::{Ending, Run, World};
 use plimsoll_sim::scenario::Scenario;
-use plimsoll_sim::world::{Ending, Run, World};
 
 use crate::some_of;
 
@@ -385,8 +384,9 @@ fn mix_levels(seed: u64) {
         .map(|(at_s, node, _, resign)| restart(*node, *at_s, *resign))
         .collect();
     let vary = |_, call| call;
-    let outcome = judged(seed, &scenario(&crashes), old(), vary, |world| {
-        begin_at(world, Level::FLOOR);
+    let mut scenario = scenario(&crashes);
+    scenario.world.first_level = Some(Level::FLOOR.number());
+    let outcome = judged(seed, &scenario, old(), vary, |world| {
         for (at_s, node, is_new, _) in &steps {
             world.install(*at_s, *node, if *is_new { Arc::clone(&new) } else { Arc::new(old()) });
         }

@@ -9,7 +9,6 @@ use plimsoll_workload::trial::{Figures, Harm, Trial};
 
 use crate::calibration::Calibration;
 use crate::cost::us;
-use crate::run::options::Features;
 use crate::run::world;
 use crate::scenario::{Layout, MachineConfig, NamedCalibration, Scenario};
 use crate::world::ThreadSummary;
@@ -50,10 +49,9 @@ pub(super) fn predict(trial: &Trial, late_us: u64, calibration: &Calibration, se
             Layout::Together
         },
     });
-    // Predictions are compared with stored measurements, so their records stay the same.
     let world = scenario
         .check()
-        .and_then(|topology| world(&scenario, &topology, Seed(seed), Features::Pinned));
+        .and_then(|topology| world(&scenario, &topology, Seed(seed)));
     let (mut run, fleet) = world.expect("it was checked").run(&mut |_| {}, &mut |_, _| {});
     let (history, mut called) = (fleet.into_recorder().history, BTreeMap::new());
     let commits = history.entries.iter().filter_map(|entry| {

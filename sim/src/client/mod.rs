@@ -61,29 +61,21 @@ const FINAL_ATTEMPTS_MAX: usize = 100;
 /// The least time over which the starts of closed clients are spread, in microseconds.
 const START_SPREAD_US: u64 = 10_000;
 
-/// Makes the scripts of a workload, with one request for each call or with stages.
+/// Makes the scripts of a workload, with one request for each call or with stages. `layout` has the
+/// groups of their cluster.
 ///
 /// # Errors
 ///
 /// A parameter of the distribution is outside its range, or there are too few keys.
-pub fn scripts(config: &WorkloadConfig) -> Result<Box<dyn Scripts>, ChoiceError> {
-    scripts_in(config, None, &registry_for)
-}
-
-/// The same for clients that know the groups of their cluster, and get their thunks from `registry_of`.
-pub(crate) fn scripts_in(
-    config: &WorkloadConfig,
-    layout: Option<&Arc<Layout>>,
-    registry_of: &dyn Fn(&WorkloadConfig) -> Registry,
-) -> Result<Box<dyn Scripts>, ChoiceError> {
-    let mut registry = registry_of(config);
+pub fn scripts(config: &WorkloadConfig, layout: Option<&Arc<Layout>>) -> Result<Box<dyn Scripts>, ChoiceError> {
+    let mut registry = registry_for(config);
     if let Some(layout) = layout {
         layout.divide(&mut registry);
     }
     if !config.also.is_empty() {
         let mut blend = blend::Blend::default();
         for (share, part) in config.parts() {
-            blend.add(share, scripts_in(&part, layout, registry_of)?);
+            blend.add(share, scripts(&part, layout)?);
         }
         return Ok(Box::new(blend));
     }

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use plimsoll_sim::calibrate::{Measurements, fit, for_fitting, for_validating, name_of, table, validate};
-use plimsoll_sim::calibration::Calibration;
+use plimsoll_sim::internal::calibrate::{Measurements, fit, for_fitting, for_validating, name_of, table, validate};
+use plimsoll_sim::internal::calibration::Calibration;
 use plimsoll_workload::trial::Trial;
 use serde::de::DeserializeOwned;
 

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 
 use plimsoll_core::codec::encode_plain;
 use plimsoll_protocol::LogEntry;
-use plimsoll_sim::bundled;
-use plimsoll_sim::run::logs_at_epoch_end;
+use plimsoll_sim::internal::bundled;
+use plimsoll_sim::internal::run::logs_at_epoch_end;
 use plimsoll_sim::scenario::ScenarioError;
 
 use super::{NOT_WRITTEN, PASSED, UNUSABLE, print, say};

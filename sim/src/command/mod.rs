@@ -14,9 +14,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use plimsoll::text::escaped;
-use plimsoll_sim::internal::{Features, Options};
-use plimsoll_sim::report::Judgement;
-use plimsoll_sim::scenario::Scenario;
+use plimsoll_sim::internal::report::Judgement;
 use serde::Serialize;
 
 /// All checks passed.
@@ -39,49 +37,30 @@ pub(crate) struct Settings {
     /// Plant this bug in every node to see a check fail (sets faults.bug).
     #[arg(long, value_name = "NAME")]
     bug: Option<String>,
+    /// Fail if a healthy majority commits nothing for 10 virtual seconds, if the final reads are not
+    /// answered, or if no work is done (sets checks.fail_on_stall).
+    #[arg(long)]
+    fail_on_stall: bool,
+    /// Let the seed draw live queries, a feed, late rules, data beyond memory and a lasting fault
+    /// (sets features.drawn).
+    #[arg(long)]
+    draw_features: bool,
 }
 
 impl Settings {
     /// All of them, as `key.path=value`.
     pub(crate) fn all(&self) -> Vec<String> {
-        let bug = self.bug.as_ref().map(|bug| format!("faults.bug={bug:?}"));
-        self.set.iter().cloned().chain(bug).collect()
-    }
-}
-
-/// How `run` and `sweep` treat a scenario file. Bundled scenarios need neither flag.
-#[derive(clap::Args)]
-pub(crate) struct Flags {
-    /// Fail if a healthy majority commits nothing for 10 virtual seconds, if the final reads are not
-    /// answered, or if no work is done. Always on for bundled scenarios.
-    #[arg(long)]
-    fail_on_stall: bool,
-    /// Let the seed draw live queries, lasting faults, late rules and the records of old releases.
-    /// Always on for bundled swarms, so a scenario that was shrunk from one needs it.
-    #[arg(long)]
-    draw_features: bool,
-}
-
-impl Flags {
-    /// The options of the scenario that was loaded under `name`.
-    pub(crate) fn options(&self, name: &str, scenario: &Scenario) -> Options {
-        self.added_to(Options::of(name, scenario))
-    }
-
-    /// The flags as they were given, each after a space.
-    pub(crate) fn given(&self) -> String {
-        self.added_to(Options::default()).flags()
-    }
-
-    fn added_to(&self, options: Options) -> Options {
-        Options {
-            fails_on_stall: options.fails_on_stall || self.fail_on_stall,
-            features: if self.draw_features {
-                Features::Drawn
-            } else {
-                options.features
-            },
+        let mut all = self.set.clone();
+        if let Some(bug) = &self.bug {
+            all.push(format!("faults.bug={bug:?}"));
         }
+        if self.fail_on_stall {
+            all.push("checks.fail_on_stall=true".to_owned());
+        }
+        if self.draw_features {
+            all.push("features.drawn=true".to_owned());
+        }
+        all
     }
 }
 

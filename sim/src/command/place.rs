@@ -4,9 +4,9 @@ use std::fmt::Write;
 use std::path::PathBuf;
 
 use clap::ValueEnum;
-use plimsoll_sim::page;
-use plimsoll_sim::placement::trial::{Trial, try_out};
-use plimsoll_sim::placement::{Aim, Proposal, Wish, propose};
+use plimsoll_sim::internal::page;
+use plimsoll_sim::internal::placement::trial::{Trial, try_out};
+use plimsoll_sim::internal::placement::{Aim, Proposal, Wish, propose};
 
 use super::{ManyRuns, UNUSABLE, conclude, print, quoted, say};
 

@@ -1,23 +1,21 @@
 //! `run`: one scenario with one seed.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::BufWriter;
 use std::path::{Path, PathBuf};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use plimsoll_sim::export::Checker;
-use plimsoll_sim::internal::{Options, limits_ms};
-use plimsoll_sim::recording::Around;
-use plimsoll_sim::report::{Judgement, Report};
-use plimsoll_sim::run::Finished;
+use plimsoll_sim::internal::export::Checker;
+use plimsoll_sim::internal::recording::{Around, Recording};
+use plimsoll_sim::internal::report::{Judgement, Report};
+use plimsoll_sim::internal::run::{Finished, run};
+use plimsoll_sim::internal::swarm::draw;
+use plimsoll_sim::internal::world::Progress;
+use plimsoll_sim::internal::{bundled, page};
 use plimsoll_sim::scenario::{Scenario, ScenarioError};
-use plimsoll_sim::swarm::draw;
-use plimsoll_sim::world::Progress;
-use plimsoll_sim::{bundled, page};
 
 use super::{
-    FAILED, Flags, INCONCLUSIVE, NOT_WRITTEN, PASSED, Settings, UNUSABLE, print, replay, say, write_file, write_json,
+    FAILED, INCONCLUSIVE, NOT_WRITTEN, PASSED, Settings, UNUSABLE, print, replay, say, write_file, write_json,
 };
 
 /// How many of the last events are shown for a failed run.
@@ -55,17 +53,11 @@ pub(crate) struct RunArguments {
     twice: bool,
     #[command(flatten)]
     settings: Settings,
-    #[command(flatten)]
-    flags: Flags,
 }
 
 impl RunArguments {
-    fn options(&self, scenario: &Scenario) -> Options {
-        self.flags.options(&self.scenario, scenario)
-    }
-
     fn replay(&self) -> String {
-        replay(&self.scenario, self.seed, &self.settings.all()) + &self.flags.given()
+        replay(&self.scenario, self.seed, &self.settings.all())
     }
 }
 
@@ -102,7 +94,7 @@ pub(crate) fn run_scenario(arguments: &RunArguments) -> u8 {
         say(message);
         return FAILED;
     }
-    let printed = print(&(finished.report.table() + &limits_line(arguments, &scenario)));
+    let printed = print(&finished.report.table());
     let written = write_files(arguments, &scenario, &finished).and(printed);
     let judged = conclude(arguments, &finished);
     match (judged, written) {
@@ -152,11 +144,10 @@ fn simulate(arguments: &RunArguments, scenario: &Scenario) -> Result<Finished, S
     let style =
         ProgressStyle::with_template("{spinner} {elapsed} {msg}").expect("the template is a constant that parses");
     bar.set_style(style);
-    let finished = arguments.options(scenario).run(
+    let finished = run(
         &arguments.scenario,
         scenario,
         arguments.seed,
-        |_| {},
         &mut |progress: Progress| {
             bar.set_message(format!(
                 "{:.1} of {:.1} virtual seconds of load, {} events, {} answers",
@@ -175,40 +166,15 @@ fn simulate(arguments: &RunArguments, scenario: &Scenario) -> Result<Finished, S
     })
 }
 
-/// A report with the limits, for which its released type has no room.
-#[derive(serde::Serialize)]
-struct WithLimits<'a> {
-    #[serde(flatten)]
-    report: &'a Report,
-    limit_ms: BTreeMap<String, f64>,
-}
-
-fn limits_of(arguments: &RunArguments, scenario: &Scenario) -> BTreeMap<String, f64> {
-    limits_ms(&arguments.options(scenario).draw(scenario, arguments.seed))
-}
-
-/// Empty within one region.
-fn limits_line(arguments: &RunArguments, scenario: &Scenario) -> String {
-    let limits = limits_of(arguments, scenario);
-    let each = Vec::from_iter(limits.iter().map(|(region, ms)| format!("{region} {ms:.1}")));
-    match each.len() {
-        ..2 => String::new(),
-        _ => format!("round trip to the nearest majority, ms: {}\n", each.join(", ")),
-    }
-}
-
 fn write_files(arguments: &RunArguments, scenario: &Scenario, finished: &Finished) -> Result<(), String> {
     if let Some(path) = &arguments.json {
-        let (report, limit_ms) = (&finished.report, limits_of(arguments, scenario));
-        write_json(path, &WithLimits { report, limit_ms })?;
+        write_json(path, &finished.report)?;
     }
     if let Some(path) = &arguments.html {
-        let (replay, options) = (arguments.replay(), arguments.options(scenario));
-        let drawn = options.draw(scenario, arguments.seed);
-        let recording = options
-            .record(finished, &drawn, arguments.around.as_ref())
+        let drawn = draw(scenario, arguments.seed);
+        let recording = Recording::of(finished, &drawn, arguments.around.as_ref())
             .map_err(|why| format!("{} is not written: --around: {why}", path.display()))?;
-        write_file(path, &page::of_run(finished, &drawn, &recording, &replay))?;
+        write_file(path, &page::of_run(finished, &drawn, &recording, &arguments.replay()))?;
     }
     if let Some(path) = &arguments.history {
         let written = match arguments.history_for {

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use indicatif::ProgressBar;
-use plimsoll_sim::study::{Earlier, Variable, columns, study};
-use plimsoll_sim::{bundled, page};
+use plimsoll_sim::internal::study::{Earlier, Variable, columns, study};
+use plimsoll_sim::internal::{bundled, page};
 
 use super::sweep::{seeds, style_of_runs};
 use super::{ManyRuns, UNUSABLE, conclude, print, quoted, say};

@@ -5,12 +5,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use indicatif::{ProgressBar, ProgressStyle};
-use plimsoll_sim::bundled;
-use plimsoll_sim::internal::Options;
+use plimsoll_sim::internal::shrink::{Shrunk, shrink};
+use plimsoll_sim::internal::swarm::draw;
+use plimsoll_sim::internal::sweep::sweep;
+use plimsoll_sim::internal::{bundled, page};
 use plimsoll_sim::scenario::ScenarioError;
-use plimsoll_sim::shrink::Shrunk;
 
-use super::{Flags, ManyRuns, Settings, UNUSABLE, command, conclude, print, replay, say};
+use super::{ManyRuns, Settings, UNUSABLE, command, conclude, print, replay, say};
 
 /// How many of the failures are made smaller.
 const SHRUNK_MAX: usize = 3;
@@ -29,8 +30,6 @@ pub(crate) struct SweepArguments {
     shrink_to: Option<PathBuf>,
     #[command(flatten)]
     settings: Settings,
-    #[command(flatten)]
-    flags: Flags,
 }
 
 /// Parses `A..B`.
@@ -73,9 +72,8 @@ pub(crate) fn run_sweep(arguments: &SweepArguments) -> u8 {
         bar.set_message((before + u64::from(has_failed)).to_string());
         bar.inc(1);
     };
-    let replay = |seed| replay(&arguments.scenario, seed, &arguments.settings.all()) + &arguments.flags.given();
-    let options = arguments.flags.options(&arguments.scenario, &scenario);
-    let result = options.sweep(
+    let replay = |seed| replay(&arguments.scenario, seed, &arguments.settings.all());
+    let result = sweep(
         &arguments.scenario,
         &scenario,
         first..end,
@@ -96,28 +94,23 @@ pub(crate) fn run_sweep(arguments: &SweepArguments) -> u8 {
     let is_wanted = arguments.shrink_to.is_some() || arguments.runs.html.is_some();
     let first_failures = summary.failures.iter().take(if is_wanted { SHRUNK_MAX } else { 0 });
     let shrunk: BTreeMap<u64, Shrunk> = first_failures
-        .filter_map(|failure| {
-            Some((
-                failure.seed,
-                options.shrink(&options.draw(&scenario, failure.seed), failure.seed)?,
-            ))
-        })
+        .filter_map(|failure| Some((failure.seed, shrink(&draw(&scenario, failure.seed), failure.seed)?)))
         .collect();
     if let Some(folder) = &arguments.shrink_to {
         for (seed, shrunk) in &shrunk {
-            written = written.and(save(folder, &arguments.scenario, *seed, shrunk, options));
+            written = written.and(save(folder, &arguments.scenario, *seed, shrunk));
         }
     }
     let page = || {
         let seeds = format!("--seeds {first}..{end}");
-        let again = command("sweep", &arguments.scenario, &seeds, &arguments.settings.all()) + &arguments.flags.given();
-        options.sweep_page(&summary, &scenario, &shrunk, &again)
+        let again = command("sweep", &arguments.scenario, &seeds, &arguments.settings.all());
+        page::of_sweep(&summary, &scenario, &shrunk, &again)
     };
     conclude(summary.judgement(), written.and(arguments.runs.write(&summary, page)))
 }
 
 /// Writes the small form of a failure of the scenario `name` into a folder, and says how to run it.
-fn save(folder: &Path, name: &str, seed: u64, shrunk: &Shrunk, options: Options) -> Result<(), String> {
+fn save(folder: &Path, name: &str, seed: u64, shrunk: &Shrunk) -> Result<(), String> {
     let stem = name.trim_end_matches(".toml").replace(['/', '\\'], "-");
     let path = folder.join(format!("shrunk-{stem}-{seed}.toml"));
     let text = toml::to_string(&shrunk.scenario).map_err(|error| error.to_string())?;
@@ -125,10 +118,8 @@ fn save(folder: &Path, name: &str, seed: u64, shrunk: &Shrunk, options: Options)
     let (path, faults) = (path.display(), shrunk.scenario.faults.count());
     written.map_err(|error| format!("{path} cannot be written: {error}"))?;
     say(format_args!(
-        "seed {seed}: {} fails with {faults} faults after {} runs; replay with\n  plimsoll-sim run {path} --seed {seed}{}",
-        shrunk.check,
-        shrunk.runs,
-        options.flags()
+        "seed {seed}: {} fails with {faults} faults after {} runs; replay with\n  plimsoll-sim run {path} --seed {seed}",
+        shrunk.check, shrunk.runs
     ));
     Ok(())
 }

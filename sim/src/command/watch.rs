@@ -2,9 +2,8 @@
 
 use std::net::{Ipv4Addr, TcpListener};
 
-use plimsoll_sim::bundled;
-use plimsoll_sim::internal::Options;
-use plimsoll_sim::watch::{Session, serve};
+use plimsoll_sim::internal::bundled;
+use plimsoll_sim::internal::watch::{Session, serve};
 
 use super::{NOT_WRITTEN, UNUSABLE, print, say};
 
@@ -38,7 +37,7 @@ pub(crate) fn watch(arguments: &WatchArguments) -> u8 {
 
 fn prepare(arguments: &WatchArguments) -> Result<(Session, TcpListener), String> {
     let scenario = bundled::load(&arguments.scenario, &arguments.settings).map_err(|error| error.to_string())?;
-    let session = Options::of(&arguments.scenario, &scenario).watch(&arguments.scenario, &scenario, arguments.seed)?;
+    let session = Session::new(&arguments.scenario, &scenario, arguments.seed)?;
     let port = arguments.port.unwrap_or(0);
     let unusable = |error| format!("port {port} cannot be used: {error}; choose another with --port");
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(unusable)?;

@@ -93,7 +93,7 @@ impl Kit {
     /// their map. `None` among them stands for a database without groups.
     pub(super) fn regrouped(&self, scenario: &Scenario, seed: u64) -> Option<(Option<GroupsConfig>, GroupMap)> {
         let mut random = Seed(seed).stream("kit.regroup");
-        if self.features.afterlife.is_none() || random.chance(0.5) {
+        if scenario.kit.afterlife.is_none() || random.chance(0.5) {
             return None;
         }
         let count = 1 + random.below(4) as u32;

@@ -11,7 +11,6 @@
 mod actions;
 mod afterlife;
 mod failure;
-pub(crate) mod features;
 mod invariant;
 mod kinds;
 mod memory;
@@ -19,7 +18,7 @@ mod prepared;
 mod reached;
 mod replay;
 mod scripts;
-mod seed;
+pub(crate) mod seed;
 mod seen;
 mod smallest;
 mod state;
@@ -48,8 +47,8 @@ use serde::de::DeserializeOwned;
 // call.
 pub use plimsoll_workload::{Arrivals, random::Stream};
 
+pub use crate::report::Percentiles;
 pub use failure::{Failed, Passed};
-use features::KitFeatures;
 use invariant::{AtEnd, Invariant};
 use kinds::Kinds;
 pub use memory::Memory;
@@ -62,8 +61,7 @@ pub use told::{Call, CallEnd, Told};
 
 use crate::client::Latencies;
 use crate::panic::panic_in_words;
-use crate::report::Percentiles;
-use crate::scenario::{FaultsConfig, GroupsConfig, Problem, Scenario, SwarmConfig};
+use crate::scenario::{ChecksConfig, FaultsConfig, GroupsConfig, Problem, Scenario, SwarmConfig};
 use crate::swarm;
 
 /// The share of the clients' calls that read everything, for each of three kinds of reads.
@@ -111,9 +109,7 @@ pub struct Kit {
     adjust: Vec<Adjust>,
     seeds: Vec<u64>,
     sometimes: Vec<&'static str>,
-    fails_on_stall: bool,
-    is_strict: bool,
-    features: KitFeatures,
+    checks: ChecksConfig,
 }
 
 impl Default for Kit {
@@ -144,9 +140,7 @@ impl Kit {
             adjust: Vec::new(),
             seeds: (1..=10).collect(),
             sometimes: Vec::new(),
-            fails_on_stall: false,
-            is_strict: false,
-            features: KitFeatures::default(),
+            checks: ChecksConfig::default(),
         }
     }
 
@@ -464,7 +458,7 @@ impl Kit {
     /// in [`Passed::faults`].
     #[must_use]
     pub fn fail_on_stall(mut self) -> Self {
-        self.fails_on_stall = true;
+        self.checks.fail_on_stall = true;
         self
     }
 
@@ -473,7 +467,7 @@ impl Kit {
     /// [deploy](Kit::deploying) waits for readiness.
     #[must_use]
     pub fn fail_on_any_stall(mut self) -> Self {
-        self.is_strict = true;
+        self.checks.strict = true;
         self.fail_on_stall()
     }
 
@@ -610,6 +604,10 @@ impl Kit {
         for adjust in &self.adjust {
             adjust(&mut scenario);
         }
+        // These come last, because an adjustment may have replaced the whole scenario.
+        scenario.checks.fail_on_stall |= self.checks.fail_on_stall;
+        scenario.checks.strict |= self.checks.strict;
+        scenario.features.quorum_reads = true;
         if let Err(problems) = scenario.check() {
             panic!("the kit cannot be run: {}", in_words(&problems));
         }

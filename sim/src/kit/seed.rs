@@ -8,16 +8,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use plimsoll::id::{NodeId, TransactionId};
-use plimsoll::time::Timestamp;
+use plimsoll::time::{Hlc, Timestamp};
 use plimsoll_core::thunk::unwrapped;
 use plimsoll_core::transaction::{Abort, Outcome, ThunkId, Transaction};
 use plimsoll_workload::check::{self, Checks, Verdict, Violation};
 use plimsoll_workload::random::Seed;
 
-use super::Kit;
 use super::actions::{Crew, unregistered};
 use super::afterlife::{Data, Origin, Remains, backups, restore};
-use super::features::judge_queries;
 use super::invariant::{Invariants, guarded};
 use super::kinds::Kinds;
 use super::prepared::Prepared;
@@ -27,6 +25,8 @@ use super::seen::{Seen, Sight, Submitted};
 use super::state::State;
 use super::timetable::Departure;
 use super::told::Told;
+use super::words::seconds;
+use super::{Kit, Passed};
 use super::{story, trace};
 use crate::client::{Fleet, Latencies};
 use crate::page::{Story, faults_of};
@@ -34,12 +34,13 @@ use crate::port::Clients;
 use crate::run::judge::{fail_if_any, judge_by, require_progress};
 use crate::run::{faults, settings};
 use crate::scenario::{Problem, Scenario};
+use crate::swarm;
 use crate::world::poison_call::PoisonCall;
 use crate::world::stalls::Stall;
 use crate::world::subscriber::Neighbours;
 use crate::world::{Content, Release, World};
 use crate::world::{divergence, is_of_nodes};
-use plimsoll_engine::internal::builds::set_build;
+use plimsoll_engine::internal::builds::{Build, set_build};
 use plimsoll_engine::internal::groups::{has_wrong_home, implied_rules};
 
 /// The result of one run.
@@ -122,7 +123,7 @@ impl Kit {
         timetable: Option<&[Departure]>,
     ) -> Result<SeedRun, Vec<Problem>> {
         let (mut run, remains) = self.live(scenario, seed, timetable, None)?;
-        if let Some(load) = self.features.afterlife.filter(|_| run.failures().is_empty()) {
+        if let Some(load) = scenario.kit.afterlife.filter(|_| run.failures().is_empty()) {
             let mut calm = scenario.clone();
             (calm.faults, calm.world.load_s) = (Default::default(), load.as_secs_f64());
             self.live_on(&calm, seed, &mut run, remains)?;
@@ -145,7 +146,7 @@ impl Kit {
         let compile = |kinds: &Kinds, number: u64| {
             let mut registry = kinds.registry();
             topology.layout().inspect(|layout| layout.divide(&mut registry));
-            if self.features.has_live_queries {
+            if scenario.features.live_queries {
                 registry.query::<Neighbours>().expect("its name is free");
             }
             if self.has_builds() {
@@ -202,19 +203,15 @@ impl Kit {
         let mut clients = Prepared::new(fleet, Rc::clone(&seen), &setup, members, start_unix_ms, random);
         self.next.as_ref().inspect(|_| clients.await_switch());
         let mut world = World::new(scenario, Seed(seed), clients, &registries[0])?;
-        if !self.features.is_pinned {
-            world.use_current_paths();
-            world.set_read_machines(true);
-            world.keep_up_tables();
-        }
+        world.keep_up_tables();
         if let Some(next) = &self.next {
             let (mut random, mut releases) = (Seed(seed).stream("kit.releases"), Vec::new());
             let third = [&self.kinds, next][random.below(2) as usize];
             let programs = [&self.kinds, next]
                 .into_iter()
-                .chain(self.features.deploys_freely.then_some(third));
+                .chain(scenario.kit.deploys_freely.then_some(third));
             for (index, kinds) in programs.enumerate() {
-                let is_separate = self.features.is_compiled_separately && (index == 1 || random.chance(0.5));
+                let is_separate = scenario.kit.is_compiled_separately && (index == 1 || random.chance(0.5));
                 let mut builds = Vec::from_iter(registries[..2].get(index).cloned());
                 while builds.len() < if is_separate { topology.node_count() } else { 1 } {
                     builds.push(compile(kinds, registries.len() as u64));
@@ -229,35 +226,29 @@ impl Kit {
                 Seed(seed).stream("kit.deploys"),
                 Box::new(move || seen.borrow().replies.len() >= count),
             );
-            if self.features.deploys_freely {
+            if scenario.kit.deploys_freely {
                 world.deploy_freely();
             }
-            if self.features.loses_evaluator {
+            if scenario.kit.loses_evaluator {
                 world.lose_an_evaluator(Seed(seed).stream("kit.loss"));
             }
-        }
-        if self.features.is_cold {
-            world.make_cold(Seed(seed).stream("cold"));
         }
         if let Some(origin) = origin {
             world.begin_afterlife(later_us, origin.rebuilt());
         }
-        if let Some(spread) = self.features.damage.filter(|_| is_first) {
-            world.let_rot(spread, Seed(seed).stream("rot"));
-        }
         let wrong_upto =
-            (self.features.diverges && is_first).then(|| world.let_diverge(Seed(seed).stream("divergence")));
-        let rebuilds = (self.features.afterlife.is_some() && is_first).then(|| {
+            (scenario.kit.diverges && is_first).then(|| world.let_diverge(Seed(seed).stream("divergence")));
+        let rebuilds = (scenario.kit.afterlife.is_some() && is_first).then(|| {
             let new_map = regrouped.map(|(_, map)| map);
             world.rebuild_on_the_side(registries.clone(), new_map, Seed(seed).stream("rebuilds"))
         });
         let sink = origin.map(|origin| Rc::clone(&origin.sink)).unwrap_or_default();
-        if let Some(table) = self.features.fed_table {
+        if let Some(table) = &scenario.features.feed {
             world.add_consumer(table, Rc::clone(&sink), Seed(seed).stream("consumer"));
         }
         let queries =
-            (self.features.has_live_queries).then(|| world.add_reading_subscriber(Seed(seed).stream("subscriber")));
-        let poison = self.add_trouble(&mut world, Seed(seed), is_first);
+            (scenario.features.live_queries).then(|| world.add_reading_subscriber(Seed(seed).stream("subscriber")));
+        let poison = add_trouble(&mut world, scenario, Seed(seed), is_first);
         let (jobs, positions, stalls) = (world.note_jobs(), world.note_positions(), world.note_stalls());
         let (layout, mut ends) = (world.note_layout(), Vec::new());
         let mut on_end = |node, content: &Content| ends.push(sight_of(format!("replica {node}, in the end,"), content));
@@ -304,13 +295,11 @@ impl Kit {
         }) {
             verdicts.remove("answers");
         }
-        if self.fails_on_stall {
-            require_progress(&mut verdicts, scenario, &recorder, (&stalls, self.is_strict));
-        }
+        require_progress(&mut verdicts, scenario, &recorder, &stalls);
         let mut verdicts = Vec::from_iter(verdicts.into_iter().map(|(name, verdict)| (name.to_owned(), verdict)));
         let unprepared: Vec<String> = unprepared.into_iter().collect();
         verdicts.push(("set-up".to_owned(), fail_if_any("not-prepared", unprepared, 0)));
-        if let Some(layout) = layout.as_ref().filter(|_| self.features.deploys_freely) {
+        if let Some(layout) = layout.as_ref().filter(|_| scenario.kit.deploys_freely) {
             // Few calls are repeated across a switch, so a second effect would seldom show this.
             let strays = seen
                 .records
@@ -347,14 +336,14 @@ impl Kit {
                 .as_ref()
                 .map(|_| ("deploy".to_owned(), of_switches(&seen, &outcomes))),
         );
-        verdicts.extend(queries.map(|runs| ("queries".to_owned(), judge_queries(&runs.take(), &outcomes))));
+        verdicts.extend(queries.map(|runs| ("queries".to_owned(), of_queries(&runs.take(), &outcomes))));
         verdicts.extend(by_invariant);
         let planned = faults_of(scenario, f64::INFINITY);
         let has_failed = verdicts.iter().any(|(_, verdict)| verdict.is_fail());
         let remains = Remains {
             sink,
             rebuilt: rebuilds.pop().filter(|last| !last.needs_late_rules),
-            backups: match self.features.afterlife.is_some() && is_first {
+            backups: match scenario.kit.afterlife.is_some() && is_first {
                 true => backups(&replay, &outcomes),
                 false => Vec::new(),
             },
@@ -394,30 +383,6 @@ impl Kit {
         placed
     }
 
-    /// Adds the faults that no scenario can express. Returns the poison calls, if there are any.
-    fn add_trouble<C: Clients>(&self, world: &mut World<C>, seed: Seed, is_first: bool) -> Option<Rc<PoisonCall>> {
-        if self.is_strict {
-            world.be_strict();
-        }
-        if self.features.has_sickness && is_first {
-            world.let_sicken(seed.stream("sickness"));
-        }
-        if self.features.has_late_rules {
-            world.add_rules_late(seed.stream("late-rules"));
-        }
-        if self.features.stops_in_call {
-            world.stop_in_a_call(seed.stream("slow-stop"));
-        }
-        if self.features.has_bad_build && is_first {
-            return Some(world.deploy_a_bad_build());
-        }
-        let mut random = seed.stream("kit.poison");
-        let from_us = 2_000_000 + random.below(4_000_000);
-        let survivor = random.chance(0.3).then_some(NodeId::new(1));
-        let has_poison_call = self.features.has_poison_call;
-        has_poison_call.then(|| world.poison_a_call(from_us, survivor))
-    }
-
     fn is_table(&self, step: &Drawn) -> bool {
         self.kinds.registered.iter().any(|table| table.thunk() == step.thunk)
     }
@@ -427,7 +392,7 @@ impl Kit {
     fn has_builds(&self) -> bool {
         let is_table = |step: &Drawn| self.is_table(step);
         let are_tables_first = !self.setup.iter().skip_while(|step| is_table(step)).any(is_table);
-        self.next.is_some() || are_tables_first && !self.features.is_pinned
+        self.next.is_some() || are_tables_first
     }
 
     /// Replays the run. Returns also the verdict of each of the user's own rules.
@@ -461,6 +426,40 @@ impl Kit {
         }
         (outcomes, verdicts)
     }
+}
+
+/// Runs one seed once, and does not shrink a failure.
+///
+/// # Errors
+///
+/// Each check that failed, and why.
+pub fn run_once(kit: &Kit, seed: u64) -> Result<Passed, Vec<(String, String)>> {
+    let run = kit.judged(&swarm::draw(&kit.undrawn(), seed), seed, None);
+    let (failures, mut passed) = (run.failures(), Passed::default());
+    passed.add(seed, run);
+    if failures.is_empty() { Ok(passed) } else { Err(failures) }
+}
+
+/// Adds the faults that strike a call of the kit. Returns the poison calls, if there are any.
+fn add_trouble<C: Clients>(
+    world: &mut World<C>,
+    scenario: &Scenario,
+    seed: Seed,
+    is_first: bool,
+) -> Option<Rc<PoisonCall>> {
+    if scenario.kit.stops_in_call {
+        world.stop_in_a_call(seed.stream("slow-stop"));
+    }
+    if scenario.kit.has_bad_build && is_first {
+        return Some(world.deploy_a_bad_build());
+    }
+    if !scenario.kit.has_poison_call {
+        return None;
+    }
+    let mut random = seed.stream("kit.poison");
+    let from_us = 2_000_000 + random.below(4_000_000);
+    let survivor = random.chance(0.3).then_some(NodeId::new(1));
+    Some(world.poison_a_call(from_us, survivor))
 }
 
 /// The verdicts of the checks `replay` and `exactly-once`.
@@ -506,4 +505,23 @@ fn of_switches(seen: &Seen, outcomes: &Outcomes) -> Verdict {
         _ => None,
     });
     fail_if_any("switch-refused", refusals.take(1).collect(), 0)
+}
+
+/// Fails on a query that ran in another build than the one that is active in its snapshot. `runs`
+/// are the snapshot and the build of each result.
+fn of_queries(runs: &[(Hlc, Option<Build>)], outcomes: &Outcomes) -> Verdict {
+    let mut mismatches = Vec::new();
+    for (at, build) in runs {
+        let switch = outcomes.switches.iter().rfind(|(switched, _)| switched <= at);
+        let Some(((switched, active), build)) = switch.zip(*build).filter(|((_, active), build)| active != build)
+        else {
+            continue;
+        };
+        mismatches.push(format!(
+            "a query ran in build {build} on the snapshot at {:.3} s, but build {active} is active since {:.3} s",
+            seconds(*at),
+            seconds(*switched)
+        ));
+    }
+    fail_if_any("inactive-build", mismatches, 0)
 }

@@ -124,6 +124,12 @@ pub(crate) fn faults_of(scenario: &Scenario, end_s: f64) -> Vec<Fault> {
         let what: Vec<String> = [joins, leaves, coordinators].into_iter().flatten().collect();
         add(change.at_s, Some(change.at_s + MOMENT_S), what.join(", "));
     }
+    if config.lasting {
+        add(0.0, None, "at some moment one node gets a fault that lasts".to_owned());
+    }
+    if config.damage.is_some() {
+        add(0.0, None, "the stores are damaged again and again".to_owned());
+    }
     faults.sort_by(|one, other| one.from_s.total_cmp(&other.from_s));
     faults
 }

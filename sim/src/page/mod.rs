@@ -23,7 +23,6 @@ pub use placement::of_placement;
 use series::Series;
 pub(crate) use story::{Heading, Step, Story, Touched, of_story};
 pub use sweep::of_sweep;
-pub(crate) use sweep::of_sweep_with;
 
 use crate::recording::Recording;
 use crate::report::{Judgement, Report};

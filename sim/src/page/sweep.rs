@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use super::{Fault, begin, counts, end, escaped, faults_of, grouped, row};
-use crate::run::options::Options;
 use crate::scenario::Scenario;
 use crate::shrink::Shrunk;
 use crate::swarm::draw;
@@ -14,17 +13,6 @@ use crate::sweep::{Failure, SlowRecovery, Summary};
 /// Returns the page of a sweep of `scenario`. `shrunk` has the small forms of failures, by seed.
 /// `replay` is the command that makes the sweep again.
 pub fn of_sweep(summary: &Summary, scenario: &Scenario, shrunk: &BTreeMap<u64, Shrunk>, replay: &str) -> String {
-    of_sweep_with(summary, scenario, Options::default(), shrunk, replay)
-}
-
-/// The same for a sweep that had these options.
-pub(crate) fn of_sweep_with(
-    summary: &Summary,
-    scenario: &Scenario,
-    options: Options,
-    shrunk: &BTreeMap<u64, Shrunk>,
-    replay: &str,
-) -> String {
     let title = format!("{}, {} seeds", summary.scenario, summary.seeds);
     let mut page = begin(&title, summary.judgement());
     seeds(&mut page, summary);
@@ -44,7 +32,7 @@ pub(crate) fn of_sweep_with(
             "<h3 id=\"seed-{seed}\">Seed {seed}</h3>\n<pre class=\"fail\">{violation}</pre>\n<pre>{replay}</pre>"
         );
         if let Some(shrunk) = shrunk.get(seed) {
-            small_form(&mut page, &draw(scenario, *seed), shrunk, *seed, &options.flags());
+            small_form(&mut page, &draw(scenario, *seed), shrunk, *seed);
         }
     }
     recoveries(&mut page, &summary.slowest_recoveries, scenario);
@@ -101,7 +89,7 @@ fn seeds(page: &mut String, summary: &Summary) {
     page.push_str("</p>\n");
 }
 
-fn small_form(page: &mut String, drawn: &Scenario, shrunk: &Shrunk, seed: u64, flags: &str) {
+fn small_form(page: &mut String, drawn: &Scenario, shrunk: &Shrunk, seed: u64) {
     let small = &shrunk.scenario;
     let _ = writeln!(
         page,
@@ -117,7 +105,7 @@ fn small_form(page: &mut String, drawn: &Scenario, shrunk: &Shrunk, seed: u64, f
     let text = escaped(&toml::to_string(small).unwrap_or_else(|error| error.to_string()));
     let _ = writeln!(
         page,
-        "<details><summary>The scenario, for <code>plimsoll-sim run FILE --seed {seed}{flags}</code></summary><pre>{text}</pre></details>"
+        "<details><summary>The scenario, for <code>plimsoll-sim run FILE --seed {seed}</code></summary><pre>{text}</pre></details>"
     );
 }
 

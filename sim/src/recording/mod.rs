@@ -14,7 +14,6 @@ use tracing::subscriber::{NoSubscriber, set_default};
 pub use focus::Around;
 pub(crate) use focus::{Focus, Operation, operations};
 
-use crate::run::options::Features;
 use crate::run::{Finished, world};
 use crate::scenario::Scenario;
 use crate::world::tape::Tape;
@@ -47,23 +46,11 @@ impl Recording {
     ///
     /// `finished` is not a run of this scenario.
     pub fn of(finished: &Finished, scenario: &Scenario, around: Option<&Around>) -> Result<Self, String> {
-        Self::with(finished, scenario, Features::default(), around)
-    }
-
-    /// The same for a run that had these features.
-    pub(crate) fn with(
-        finished: &Finished,
-        scenario: &Scenario,
-        features: Features,
-        around: Option<&Around>,
-    ) -> Result<Self, String> {
         let focus = Focus::of(finished, scenario, around)?;
         // The nodes have logged all of this before.
         let _silence = set_default(NoSubscriber::default());
         let seed = Seed(finished.report.seed);
-        let made = scenario
-            .check()
-            .and_then(|topology| world(scenario, &topology, seed, features));
+        let made = scenario.check().and_then(|topology| world(scenario, &topology, seed));
         let mut observed = Observed::begin(made.expect("it was run before"), focus.window.clone());
         let spread =
             |from_us: u64, until_us: u64| (1..=LOOKS).map(move |look| from_us + (until_us - from_us) * look / LOOKS);

@@ -45,6 +45,8 @@ pub struct Report {
     /// The regions in the order of the scenario.
     #[serde(serialize_with = "as_map")]
     pub regions: Vec<(String, RegionReport)>,
+    /// The round trip from each region to its nearest majority, in milliseconds.
+    pub limit_ms: BTreeMap<String, f64>,
     /// The commits of each region by their number of groups; empty without groups.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub spans: Vec<Span>,
@@ -211,6 +213,8 @@ pub struct RunFacts {
     pub busiest: Vec<Busy>,
     /// Each region with its latency bound in milliseconds.
     pub regions: Vec<(String, f64)>,
+    /// The round trip from each region to its nearest majority, in milliseconds.
+    pub limit_ms: BTreeMap<String, f64>,
     /// The commits by their number of groups.
     pub spans: Vec<Span>,
     /// How many times each kind of fault happened.
@@ -265,6 +269,7 @@ impl Report {
             busiest: facts.busiest,
             throughput_per_virtual_second: rate(recorder.regions.iter().map(|region| region.committed).sum()),
             regions: regions.collect(),
+            limit_ms: facts.limit_ms,
             spans: facts.spans,
             faults: facts.faults,
             checks: verdicts

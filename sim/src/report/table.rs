@@ -47,6 +47,10 @@ impl Report {
                 let _ = writeln!(text, "{label:14} {line}");
             }
         }
+        if self.limit_ms.len() > 1 {
+            let each = Vec::from_iter(self.limit_ms.iter().map(|(region, ms)| format!("{region} {ms:.1}")));
+            let _ = writeln!(text, "round trip to the nearest majority, ms: {}", each.join(", "));
+        }
         text
     }
 

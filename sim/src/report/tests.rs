@@ -52,6 +52,7 @@ fn report(verdicts: &BTreeMap<&'static str, Verdict>) -> Report {
         virtual_us: 1_500_000,
         wall_seconds: 0.25,
         events: 1_000,
+        limit_ms: BTreeMap::new(),
         spans: Vec::new(),
         busiest: vec![Busy {
             part: "disk",
@@ -90,6 +91,7 @@ fn the_json_has_exactly_the_documented_keys() {
             "events",
             "events_per_second",
             "faults",
+            "limit_ms",
             "regions",
             "scenario",
             "seed",

@@ -96,19 +96,22 @@ pub(crate) fn judge_by(
     verdicts
 }
 
-/// Adds the check `progress`, which fails on a stall, and fails a run whose final reads were not
-/// answered or that did no work. Beyond the budget a cluster may stop, so nothing is required there.
+/// If the scenario asks for it, adds the check `progress`, which fails on a stall, and fails a run
+/// whose final reads were not answered or that did no work. Beyond the budget a cluster may stop, so
+/// nothing is required there.
 /// Unless the run is strict, only a stall of the whole cluster counts.
 pub(crate) fn require_progress(
     verdicts: &mut BTreeMap<&'static str, Verdict>,
     scenario: &Scenario,
     recorder: &Recorder,
-    (stalls, is_strict): (&[Stall], bool),
+    stalls: &[Stall],
 ) {
-    if scenario.faults.beyond_budget {
+    if !scenario.checks.fail_on_stall || scenario.faults.beyond_budget {
         return;
     }
-    let stalls = stalls.iter().filter(|stall| is_strict || stall.is_of_cluster());
+    let stalls = stalls
+        .iter()
+        .filter(|stall| scenario.checks.strict || stall.is_of_cluster());
     verdicts.insert(
         "progress",
         fail_if_any("stall", stalls.map(Stall::to_string).collect(), 0),
@@ -418,7 +421,9 @@ mod tests {
     fn where_progress_is_required_no_work_and_unanswered_final_reads_are_failures() {
         let failing = |scenario: &Scenario, recorder: &Recorder, unanswered| {
             let mut verdicts = judge(scenario, &settled_run(), recorder, unanswered, Replicated::default());
-            require_progress(&mut verdicts, scenario, recorder, (&[], false));
+            let mut asking = scenario.clone();
+            asking.checks.fail_on_stall = true;
+            require_progress(&mut verdicts, &asking, recorder, &[]);
             verdicts.retain(|_, verdict| verdict.is_fail());
             Vec::from_iter(verdicts.into_keys())
         };

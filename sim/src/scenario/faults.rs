@@ -4,7 +4,6 @@ use std::fmt;
 
 use plimsoll_core::groups::GroupBug;
 use plimsoll_engine::engine::SpeculationBug;
-use plimsoll_engine::internal::groups::{ChainBug, LateBug};
 use plimsoll_protocol::Bug;
 use serde::{Deserialize, Serialize};
 
@@ -57,6 +56,11 @@ pub struct FaultsConfig {
     pub clock_step: Vec<ClockStepConfig>,
     /// Changes of the members.
     pub change: Vec<ChangeConfig>,
+    /// Whether one node gets a fault that lasts to the end: a hung or full disk, a crash loop, or
+    /// links that fail. A swarm then leaves out the faults that need this node to be healthy.
+    pub lasting: bool,
+    /// Which stores are damaged again and again. The run does not end before they have healed.
+    pub damage: Option<Damage>,
     /// Whether there are more faults than a cluster must survive. Then only safety is judged.
     pub beyond_budget: bool,
     /// A bug that is planted to show that the checks catch it; `None` for no bug.
@@ -67,23 +71,13 @@ pub struct FaultsConfig {
 
 impl FaultsConfig {
     /// The bug of the core that is planted.
-    pub fn core_bug(&self) -> Option<Bug> {
+    pub(crate) fn core_bug(&self) -> Option<Bug> {
         let name = self.bug.as_deref()?;
         Bug::ALL.into_iter().find(|bug| bug.name() == name)
     }
 
     /// The bug in the rules between groups that is planted.
-    pub fn group_bug(&self) -> Option<GroupBug> {
-        self.bug.as_deref()?.parse().ok()
-    }
-
-    /// The bug in the rules of start values that is planted.
-    pub(crate) fn chain_bug(&self) -> Option<ChainBug> {
-        self.bug.as_deref()?.parse().ok()
-    }
-
-    /// The bug in the late rules that is planted.
-    pub(crate) fn late_bug(&self) -> Option<LateBug> {
+    pub(crate) fn group_bug(&self) -> Option<GroupBug> {
         self.bug.as_deref()?.parse().ok()
     }
 
@@ -97,6 +91,11 @@ impl FaultsConfig {
 impl FaultsConfig {
     /// How many faults there are. Each probability for the whole network counts as one.
     pub fn count(&self) -> usize {
+        self.planned() + usize::from(self.lasting) + usize::from(self.damage.is_some())
+    }
+
+    /// The same without those whose places and times are chosen during the run.
+    pub(crate) fn planned(&self) -> usize {
         let chances = [self.loss, self.duplicate, self.reorder, self.late];
         chances.iter().filter(|chance| **chance > 0.0).count()
             + self.cut.len()
@@ -234,6 +233,17 @@ pub enum DiskFault {
     /// A bit of the last durable entry of the log is flipped. After a crash that has lost the mark
     /// behind the entry, the node starts without it, as from an older copy of its disk.
     RotLast,
+}
+
+/// Which stores are damaged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Damage {
+    /// Logs, manifests, indexes and blocks of all replicas. Each range keeps one good copy.
+    Everywhere,
+    /// For worlds with crashes: of logs only what is flushed, just before a crash, and one replica of
+    /// each group stays whole.
+    AllButOne,
 }
 
 /// The disks of nodes fail.

@@ -31,7 +31,7 @@ impl MachineConfig {
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct NamedCalibration {
-    /// The name, as [`Calibration::load`] takes it.
+    /// The name of a bundled calibration, or the path of a file.
     pub name: String,
     /// What was loaded.
     pub costs: Arc<Calibration>,

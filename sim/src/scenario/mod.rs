@@ -1,14 +1,17 @@
 //! Scenarios: TOML files that describe a run.
 //!
 //! There are these blocks: `[world]` (regions, nodes, delays, clocks, costs), `[workload]` (what
-//! the clients do), `[faults]`, `[expect]` (how well the cluster must continue) and `[swarm]`
-//! (faults that each seed draws). Unknown keys are refused, and every duration has its unit in its
-//! name. Settings beside the file override it. A scenario does not contain the seed, because it is
-//! run with many seeds.
+//! the clients do), `[features]` (what else of the product is used), `[faults]`, `[checks]` (the
+//! optional ones), `[expect]` (how well the cluster must continue) and `[swarm]` (faults that each
+//! seed draws). Unknown keys are refused, and every duration has its unit in its name. Settings
+//! beside the file override it. A scenario and a seed are all that a run depends on.
 
+mod checks;
 mod expect;
 mod faults;
+mod features;
 mod groups;
+pub(crate) mod kit;
 mod machine;
 mod matrix;
 mod problem;
@@ -19,16 +22,19 @@ mod world;
 
 use std::path::Path;
 
-use plimsoll_workload::WorkloadConfig;
 use serde::{Deserialize, Serialize};
 
+pub use checks::ChecksConfig;
 pub use expect::{ExpectConfig, GapConfig, ThroughputConfig};
 pub use faults::{
-    ChangeConfig, ClockStepConfig, CopyDiskConfig, CrashConfig, CutConfig, DiskFault, DiskFaultConfig, FaultsConfig,
-    LinkConfig, LoseDiskConfig, PauseConfig, Place, Planted, PoisonConfig, SlowConfig, SlowPart, StrangerConfig,
+    ChangeConfig, ClockStepConfig, CopyDiskConfig, CrashConfig, CutConfig, Damage, DiskFault, DiskFaultConfig,
+    FaultsConfig, LinkConfig, LoseDiskConfig, PauseConfig, Place, Planted, PoisonConfig, SlowConfig, SlowPart,
+    StrangerConfig,
 };
+pub use features::FeaturesConfig;
 pub use groups::{GroupsConfig, PlacedKeys};
 pub use machine::{ClientKind, Layout, MachineConfig, NamedCalibration};
+pub use plimsoll_workload::{Arrivals, CounterMode, Distribution, FurtherWorkload, WorkloadConfig, WorkloadKind};
 pub use problem::{Problem, ScenarioError};
 pub use swarm::{FaultClass, SwarmConfig, SwarmMode, SwarmWorld};
 pub use world::{
@@ -50,14 +56,24 @@ pub struct Scenario {
     /// What the clients do.
     #[serde(default)]
     pub workload: WorkloadConfig,
+    /// What else of the product is used.
+    #[serde(default)]
+    pub features: FeaturesConfig,
     /// The faults.
     #[serde(default)]
     pub faults: FaultsConfig,
+    /// The checks that are made only on request.
+    #[serde(default)]
+    pub checks: ChecksConfig,
     /// How well the cluster must continue. It must be correct in any case.
     #[serde(default)]
     pub expect: ExpectConfig,
     /// What each seed draws; `None` for nothing.
     pub swarm: Option<SwarmConfig>,
+    /// What Plimsoll's own swarms add to a kit's run.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub kit: kit::KitConfig,
 }
 
 impl Scenario {

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Scenario;
 
-/// What each seed draws, see [`draw`](crate::swarm::draw).
+/// What each seed draws.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct SwarmConfig {
@@ -37,7 +37,7 @@ impl Default for SwarmConfig {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum SwarmMode {
-    /// What a cluster must survive, see [`budget`](crate::swarm::budget).
+    /// What a cluster must survive: at most a minority is impaired at a time.
     Budget,
     /// More than that, on purpose: then only safety is judged.
     Exceed,

@@ -4,8 +4,8 @@ mod deployment;
 mod groups;
 
 use plimsoll_core::groups::GroupBug;
+use plimsoll_core::thunk::Level;
 use plimsoll_engine::engine::SpeculationBug;
-use plimsoll_engine::internal::groups::{ChainBug, LateBug};
 use plimsoll_protocol::{Bug, Placement};
 use plimsoll_workload::{Arrivals, Distribution, WorkloadKind};
 
@@ -19,6 +19,9 @@ const SECONDS_MAX: f64 = 86_400.0;
 
 /// The largest change of a clock, in milliseconds: two years.
 const CLOCK_MS_MAX: f64 = 2.0 * 365.0 * 86_400_000.0;
+
+/// The least memory budget with which nodes are tested.
+const MEMORY_BYTES_MIN: usize = 32 << 10;
 
 pub(super) fn validate(scenario: &Scenario) -> Result<Topology, Vec<Problem>> {
     let mut problems = Problems::default();
@@ -81,6 +84,16 @@ fn check_world(world: &WorldConfig, problems: &mut Problems) {
     problems.seconds("world.load_s", world.load_s);
     problems.seconds("world.warm_up_s", world.warm_up_s);
     problems.seconds("world.drain_s", world.drain_s);
+    if let Some(bytes) = world.memory_bytes.filter(|bytes| *bytes < MEMORY_BYTES_MIN) {
+        problems.add("world.memory_bytes", format!("{bytes} is less than {MEMORY_BYTES_MIN}"));
+    }
+    if let Some(number) = world
+        .first_level
+        .filter(|number| !(Level::OLDEST..=Level::CURRENT).contains(&Level::new(*number)))
+    {
+        let message = format!("{number} is outside {} to {}", Level::OLDEST, Level::CURRENT);
+        problems.add("world.first_level", message);
+    }
     if world.warm_up_s > world.load_s {
         problems.add(
             "world.warm_up_s",
@@ -240,7 +253,7 @@ fn check_workload(scenario: &Scenario, problems: &mut Problems) {
         problems.add("workload.keys", "a transfer needs at least 2 accounts");
     }
     if problems.0.is_empty()
-        && let Err(error) = scripts(&workload.parts()[0].1)
+        && let Err(error) = scripts(&workload.parts()[0].1, None)
     {
         problems.add("workload.distribution", error.to_string());
     }
@@ -344,11 +357,9 @@ fn check_faults(scenario: &Scenario, problems: &mut Problems) {
         problems.number(format!("{key}.by_ms"), step.by_ms, -CLOCK_MS_MAX, CLOCK_MS_MAX);
     }
     let is_known = faults.core_bug().is_some() || faults.group_bug().is_some() || faults.speculation_bug().is_some();
-    if faults.bug.is_some() && !is_known && faults.chain_bug().is_none() && faults.late_bug().is_none() {
+    if faults.bug.is_some() && !is_known {
         let mut names: Vec<String> = Bug::ALL.iter().map(ToString::to_string).collect();
         names.extend(GroupBug::ALL.iter().map(ToString::to_string));
-        names.extend(ChainBug::ALL.iter().map(ToString::to_string));
-        names.extend(LateBug::ALL.iter().map(ToString::to_string));
         names.extend(SpeculationBug::ALL.map(|bug| bug.name().to_owned()));
         problems.add("faults.bug", format!("no such bug; there are {}", names.join(", ")));
     }

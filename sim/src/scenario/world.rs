@@ -59,6 +59,10 @@ pub struct WorldConfig {
     /// How the requests of clients reach the nodes.
     #[serde(default)]
     pub client: ClientKind,
+    /// The memory budget of each node, whose disk then also tells its free space; `None` for no limit.
+    pub memory_bytes: Option<usize>,
+    /// The level at which the cluster began, and from which it rises; `None` for that of this release.
+    pub first_level: Option<u32>,
     /// The nodes' own time constants.
     #[serde(default)]
     pub profile: ProfileConfig,

@@ -1,11 +1,12 @@
 //! Swarms: each seed draws which classes of faults there are, how severe they are, and when they
 //! happen.
 //!
-//! The result is an ordinary scenario with every fault listed. So it can be read, checked against
-//! the [budget], and shrunk. Faults end with the load. In the drain that follows, everything must
-//! be answered, and every replica must reach one bound.
+//! The result is an ordinary scenario with every fault and feature listed. So it can be read,
+//! checked against the [budget], and shrunk. Faults end with the load. In the drain that follows,
+//! everything must be answered, and every replica must reach one bound.
 
 pub mod budget;
+mod features;
 mod groups;
 mod moves;
 mod world;
@@ -20,6 +21,7 @@ use crate::scenario::{
     LoseDiskConfig, PauseConfig, Place, PoisonConfig, Scenario, SlowConfig, SlowPart, StrangerConfig, SwarmConfig,
     SwarmMode, SwarmWorld, Transport,
 };
+use crate::world::sickness::make_room_for_sickness;
 use budget::Ledger;
 
 /// There are no faults before this time, in seconds, so that clusters can start.
@@ -40,9 +42,21 @@ const RESTORED_AGE_S: f64 = 0.3;
 /// How many attempts are made to find a place and time for one fault within the budget.
 const ATTEMPTS: usize = 20;
 
-/// Returns the scenario of one seed. A scenario without `[swarm]` stays as it is. `scenario` must
-/// be valid.
+/// Returns the scenario of one seed, which leaves nothing more to draw. `scenario` must be valid.
 pub fn draw(scenario: &Scenario, seed: u64) -> Scenario {
+    let mut drawn = draw_faults(scenario, seed);
+    if scenario.swarm.is_some() && scenario.faults.lasting {
+        make_room_for_sickness(&mut drawn.faults);
+    }
+    if scenario.features.drawn {
+        let world = scenario.swarm.as_ref().map_or(SwarmWorld::Given, |swarm| swarm.world);
+        features::draw(&mut drawn, world, Seed(seed));
+    }
+    drawn
+}
+
+/// Draws what `[swarm]` asks for. These are the faults that the [budget] applies to.
+pub(crate) fn draw_faults(scenario: &Scenario, seed: u64) -> Scenario {
     let Some(swarm) = &scenario.swarm else {
         return scenario.clone();
     };

@@ -12,8 +12,9 @@ fn what_is_drawn_can_be_run_stays_within_the_budget_and_is_the_same_each_time() 
         let drawn = draw(&scenario, seed);
         assert_eq!(drawn, draw(&scenario, seed));
         assert_eq!(drawn.swarm, None);
+        assert_eq!(draw(&drawn, seed + 1), drawn, "nothing is left to draw");
         drawn.check().unwrap();
-        if let Err(problem) = budget::check(&drawn) {
+        if let Err(problem) = budget::check(&draw_faults(&scenario, seed)) {
             panic!("seed {seed}: {problem:?}");
         }
     }

@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 
 use crate::client::Fleet;
 use crate::cost::us;
-use crate::run::options::Features;
 use crate::run::world;
 use crate::scenario::{Problem, Scenario};
 use crate::topology::Topology;
@@ -41,10 +40,10 @@ pub(super) struct Live {
 }
 
 impl Live {
-    pub(super) fn new(scenario: &Scenario, seed: u64, features: Features) -> Result<Self, Vec<Problem>> {
+    pub(super) fn new(scenario: &Scenario, seed: u64) -> Result<Self, Vec<Problem>> {
         let topology = scenario.check()?;
         Ok(Self {
-            world: Observed::begin(world(scenario, &topology, Seed(seed), features)?, 0..u64::MAX),
+            world: Observed::begin(world(scenario, &topology, Seed(seed))?, 0..u64::MAX),
             topology,
             counted: 0,
             invoked_us: BTreeMap::new(),

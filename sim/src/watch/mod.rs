@@ -20,10 +20,10 @@ use live::Live;
 
 use crate::page::{faults_of, of_run};
 use crate::recording::{Around, Recording};
-use crate::run::options::Options;
-use crate::run::{Finished, run_with};
+use crate::run::{Finished, run};
 use crate::scenario::{ExpectConfig, Problem, Scenario, ScenarioError};
-use crate::swarm::budget;
+use crate::swarm::{budget, draw};
+use crate::world::sickness::has_room_for_sickness;
 
 /// What the page asks for. Times are virtual microseconds.
 #[derive(Debug, Deserialize)]
@@ -45,7 +45,6 @@ enum Order {
 pub struct Session {
     name: String,
     seed: u64,
-    options: Options,
     scenario: Scenario,
     /// The scenario and the moment before each click.
     earlier: Vec<(Scenario, u64)>,
@@ -61,17 +60,11 @@ impl Session {
     ///
     /// The scenario cannot be run. The error lists all reasons.
     pub fn new(name: &str, scenario: &Scenario, seed: u64) -> Result<Self, String> {
-        Self::with(name, scenario, seed, Options::default())
-    }
-
-    /// The same, with these options.
-    pub(crate) fn with(name: &str, scenario: &Scenario, seed: u64, options: Options) -> Result<Self, String> {
-        let scenario = options.draw(scenario, seed);
+        let scenario = draw(scenario, seed);
         Ok(Self {
-            live: Live::new(&scenario, seed, options.features).map_err(|problems| in_words(name, problems))?,
+            live: Live::new(&scenario, seed).map_err(|problems| in_words(name, problems))?,
             name: name.to_owned(),
             seed,
-            options,
             scenario,
             earlier: Vec::new(),
             finished: None,
@@ -120,34 +113,28 @@ impl Session {
         scenario.expect = ExpectConfig::default();
         let (first, _) = self.earlier.first().unwrap_or(&before);
         scenario.faults.beyond_budget = false;
-        scenario.faults.beyond_budget = first.faults.beyond_budget || budget::check(&scenario).is_err();
+        let adds_to_lasting_fault = scenario.faults.lasting && !has_room_for_sickness(&scenario);
+        scenario.faults.beyond_budget =
+            first.faults.beyond_budget || adds_to_lasting_fault || budget::check(&scenario).is_err();
         self.replay(scenario, at_us)?;
         self.earlier.push(before);
         Ok(())
     }
 
     fn replay(&mut self, scenario: Scenario, until_us: u64) -> Result<(), String> {
-        self.live = Live::new(&scenario, self.seed, self.options.features)
-            .map_err(|problems| in_words(&self.name, problems))?;
+        self.live = Live::new(&scenario, self.seed).map_err(|problems| in_words(&self.name, problems))?;
         self.live.run_until(until_us);
         (self.scenario, self.finished) = (scenario, None);
         Ok(())
     }
 
     fn finished(&mut self) -> &Finished {
-        let judge = || {
-            run_with(&self.name, &self.scenario, self.seed, self.options, |_| {}, &mut |_| {})
-                .expect("its world was made before")
-        };
+        let judge = || run(&self.name, &self.scenario, self.seed, &mut |_| {}).expect("its world was made before");
         self.finished.get_or_insert_with(judge)
     }
 
     fn replay_command(&self) -> String {
-        format!(
-            "plimsoll-sim run watched.toml --seed {}{}",
-            self.seed,
-            self.options.flags()
-        )
+        format!("plimsoll-sim run watched.toml --seed {}", self.seed)
     }
 
     /// The scenario with all clicks, as a file.
@@ -159,10 +146,10 @@ impl Session {
     /// The page of the whole run. Until the run is over, its diagram is around the present.
     fn report(&mut self) -> Result<String, String> {
         let (scenario, replay) = (self.scenario.clone(), self.replay_command());
-        let (now_us, features) = (self.live.world.now_us(), self.options.features);
+        let now_us = self.live.world.now_us();
         let finished = self.finished();
         let around = (now_us < finished.virtual_us).then_some(Around::Moment(now_us));
-        let recording = Recording::with(finished, &scenario, features, around.as_ref())?;
+        let recording = Recording::of(finished, &scenario, around.as_ref())?;
         Ok(of_run(finished, &scenario, &recording, &replay))
     }
 }

@@ -102,7 +102,7 @@ impl<C: Clients> World<C> {
         });
     }
 
-    /// See [`KitFeatures::deploys_freely`](crate::internal::KitFeatures::deploys_freely).
+    /// See [`KitConfig::deploys_freely`](crate::scenario::kit::KitConfig::deploys_freely).
     pub(crate) fn deploy_freely(&mut self) {
         self.operator.as_mut().expect("there are deploys").is_free = true;
     }

@@ -289,7 +289,7 @@ impl Host {
         if let (Some(bug), Some(running)) = (outside.bug, &mut self.running) {
             running.engine.plant(bug);
         }
-        self.allow_relaying(outside);
+        self.allow_relaying();
         self.start_threads(outside);
         self.start_disk_threads(outside);
         self.step_now(time_us, 0, Input::Load(registry), outside);

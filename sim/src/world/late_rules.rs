@@ -38,7 +38,7 @@ impl Placer {
 
 impl<C: Clients> World<C> {
     /// Has late rules added now and then, if the cluster can take any.
-    pub(crate) fn add_rules_late(&mut self, random: Stream) {
+    pub(super) fn add_rules_late(&mut self, random: Stream) {
         let has_zones = self
             .outside
             .topology

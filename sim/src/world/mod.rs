@@ -213,7 +213,7 @@ impl<C: Clients> World<C> {
         let hosts = (0..topology.node_count()).map(start).collect();
         let plan = faults::plan(scenario, topology);
         let load_us = us(scenario.world.load_s * 1e3);
-        Ok(Self {
+        let mut world = Self {
             hosts,
             outside,
             clients,
@@ -232,7 +232,7 @@ impl<C: Clients> World<C> {
             last_us: 0,
             phase: Phase::Load,
             keeps_journals: None,
-            is_probed: false,
+            is_probed: scenario.checks.readiness,
             operator: None,
             rot: None,
             divergence: None,
@@ -246,7 +246,23 @@ impl<C: Clients> World<C> {
             reads: reads::Reads::new(scenario, seed),
             leading: leads::Leading::new(),
             stalls: stalls::StallMonitor::new(scenario),
-        })
+        };
+        if let Some(bytes) = scenario.world.memory_bytes {
+            world.hosts.iter_mut().for_each(|host| host.limit(Budget::new(bytes)));
+        }
+        if let Some(number) = scenario.world.first_level {
+            world.begin_at(Level::new(number));
+        }
+        if let Some(damage) = scenario.faults.damage {
+            world.let_rot(damage, seed.stream("rot"));
+        }
+        if scenario.faults.lasting {
+            world.let_sicken(seed.stream("sickness"));
+        }
+        if scenario.features.late_rules {
+            world.add_rules_late(seed.stream("late-rules"));
+        }
+        Ok(world)
     }
 
     /// Installs other code on a machine at a moment, in seconds since the start. From its next
@@ -274,16 +290,10 @@ impl<C: Clients> World<C> {
         self.keeps_journals = Some(false);
     }
 
-    pub(crate) fn begin_at(&mut self, level: Level) {
+    fn begin_at(&mut self, level: Level) {
         self.outside.first_level = level;
         let genesis = self.outside.genesis();
         self.hosts.iter_mut().for_each(|host| host.begin_as(genesis));
-    }
-
-    /// Gives every node a memory budget of so many bytes, and a disk that tells its free space.
-    #[doc(hidden)]
-    pub fn limit_memory(&mut self, bytes: usize) {
-        self.hosts.iter_mut().for_each(|host| host.limit(Budget::new(bytes)));
     }
 
     /// Returns a map that the run fills with the transactions that nodes submit for the schedule.
@@ -309,12 +319,6 @@ impl<C: Clients> World<C> {
     /// Counts something among the faults of the run and their consequences.
     pub(crate) fn count(&mut self, kind: &'static str) {
         *self.outside.faults.entry(kind).or_default() += 1;
-    }
-
-    /// Checks that a node which reports ready answers strict reads.
-    #[doc(hidden)]
-    pub fn probe_readiness(&mut self) {
-        self.is_probed = true;
     }
 
     /// Keeps the content of every log for [`Run::logs`] at one step of the end of an epoch: when a

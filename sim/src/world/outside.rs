@@ -67,8 +67,7 @@ pub(super) struct Outside {
     pub(super) prices: Prices,
     /// Calibrated machines, whose costs count in place of the prices.
     pub(super) machines: Option<Machines>,
-    /// `None` unless nodes relay calls.
-    pub(super) relays: Option<Relays>,
+    pub(super) relays: Relays,
     /// Set if the machines' data is larger than their memory.
     pub(super) cold: Option<plimsoll_workload::random::Stream>,
     /// The node whose results no longer reach its peers, because it is about to be lost.
@@ -161,8 +160,8 @@ impl Outside {
         let mut outside = Self {
             network: Network::new(scenario, &topology, seed),
             machines: Machines::new(scenario, seed),
-            relays: None,
-            cold: None,
+            relays: Relays::default(),
+            cold: scenario.features.cold.then(|| seed.stream("cold")),
             withholding: None,
             library: Library::new(scenario, &topology),
             testified: BTreeMap::new(),

@@ -22,7 +22,7 @@ use super::event::Event;
 use crate::cost::us;
 use crate::port::{Answer, ClientRequest, ClientResponse, Clients, RequestBody, ResponseBody};
 use crate::queue::Slab;
-use crate::scenario::{Layout, Scenario};
+use crate::scenario::{ClientKind, Layout, Scenario};
 
 /// Clients count their calls from 1, so numbers from here on are free for the requests of pages.
 const PAGE_REQUESTS_FROM: u64 = 1 << 48;
@@ -110,7 +110,7 @@ impl Reads {
     pub(super) fn new(scenario: &Scenario, seed: Seed) -> Self {
         let machine = scenario.world.machine.as_ref();
         Self {
-            is_enabled: false,
+            is_enabled: scenario.features.quorum_reads || scenario.world.client == ClientKind::Library,
             witnesses: BTreeMap::new(),
             open: BTreeMap::new(),
             requests: BTreeMap::new(),
@@ -119,7 +119,7 @@ impl Reads {
             deadline: Duration::from_micros(us(scenario.workload.deadline_ms)),
             client_delay_us: us(scenario.world.network.client_delay_ms),
             is_embedded: machine.is_some_and(|machine| machine.layout == Layout::Embedded),
-            has_faults: scenario.faults.count() > 0,
+            has_faults: scenario.faults.planned() > 0,
             random: seed.stream("short pages"),
         }
     }
@@ -141,10 +141,6 @@ impl Reads {
 }
 
 impl<C: Clients> World<C> {
-    pub(crate) fn set_read_machines(&mut self, is_enabled: bool) {
-        self.reads.is_enabled = is_enabled;
-    }
-
     /// A client makes a request with the handle of a node.
     pub(super) fn on_call(&mut self, now_us: u64, node: usize, request: ClientRequest) {
         let ClientRequest { client, call, body } = request;

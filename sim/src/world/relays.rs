@@ -67,7 +67,7 @@ pub(super) enum Delivery {
 
 impl Outside {
     pub(super) fn relay(&mut self, at_us: u64, pending: Pending, request: Request) {
-        let relays = self.relays.as_mut().expect("only then may an engine relay");
+        let relays = &mut self.relays;
         let (number, (from, to)) = (relays.count, pending.link);
         relays.count += 1;
         relays.open.insert(number, pending);
@@ -79,7 +79,7 @@ impl Outside {
     }
 
     pub(super) fn answer_relayed(&mut self, at_us: u64, number: u64, relayed: Relayed) {
-        let pending = self.relays.as_ref().and_then(|relays| relays.open.get(&number));
+        let pending = self.relays.open.get(&number);
         let way_back = |&Pending { link: (from, to), .. }| self.network.word_arrives(at_us, to, from);
         if let Some(arrives_us) = pending.and_then(way_back) {
             self.push_relay_event(arrives_us, RelayEvent::End(number, relayed));
@@ -87,14 +87,13 @@ impl Outside {
     }
 
     fn push_relay_event(&mut self, at_us: u64, event: RelayEvent) {
-        let relays = self.relays.as_mut().expect("a call was relayed");
-        let slot = relays.events.insert(event);
+        let slot = self.relays.events.insert(event);
         self.queue.push(at_us, Event::Relay { slot });
     }
 
     /// Returns `None` for the second end of a call: its timeout, or an answer after that.
     pub(super) fn take_relay_event(&mut self, slot: u32) -> Option<Delivery> {
-        let relays = self.relays.as_mut().expect("a call was relayed");
+        let relays = &mut self.relays;
         Some(match relays.events.take(slot) {
             RelayEvent::Arrive(number, to, request) => Delivery::Request(to, number, request),
             RelayEvent::End(number, relayed) => Delivery::End(relays.open.remove(&number)?, relayed),

@@ -8,7 +8,7 @@ use super::event::Event;
 use super::library::LOOK_US;
 use super::machines::{Machines, Owned};
 use super::outside::Outside;
-use super::relays::{Delivery, Relays};
+use super::relays::Delivery;
 use crate::port::{ClientRequest, ClientResponse, Clients};
 use crate::scenario::Layout;
 
@@ -98,18 +98,6 @@ impl<C: Clients> World<C> {
         self.clients.on_response(time_us, client, response, &mut self.actions);
         self.act(time_us);
         self.look_for_the_end();
-    }
-
-    /// Makes nodes relay calls, and the library's clients run its read machines, as in a cluster of
-    /// this release. Call it before the run.
-    pub(crate) fn use_current_paths(&mut self) {
-        self.outside.relays = Some(Relays::default());
-        self.set_read_machines(self.outside.library.is_some());
-    }
-
-    /// Makes the data of all machines larger than their memory.
-    pub(crate) fn make_cold(&mut self, random: plimsoll_workload::random::Stream) {
-        self.outside.cold = Some(random);
     }
 
     pub(super) fn on_relay_event(&mut self, time_us: u64, slot: u32) {

@@ -9,6 +9,7 @@ use plimsoll_workload::random::Stream;
 use super::host::Host;
 use super::{Phase, World};
 use crate::port::Clients;
+use crate::scenario::Damage;
 
 const FIRST_US: u64 = 1_500_000;
 
@@ -21,18 +22,8 @@ const DRAWS: usize = 4;
 /// Where the frames of a log's segment begin.
 const FRAMES_AT: u64 = 1_024;
 
-/// What is damaged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Spread {
-    /// Logs, manifests, indexes and blocks of all replicas. Each range keeps one good copy.
-    Everywhere,
-    /// For worlds with crashes: of logs only what is flushed, just before a crash, and one replica of
-    /// each group stays whole.
-    AllButOne,
-}
-
 pub(super) struct Rot {
-    spread: Spread,
+    damage: Damage,
     random: Stream,
     next_us: u64,
     /// The machines that have not healed.
@@ -67,7 +58,7 @@ impl Rot {
     /// The machines, files and offsets to damage in one group. The last replica has flushed furthest.
     fn strike(&mut self, mut replicas: Vec<(usize, Vec<BlockExtent>)>) -> Vec<(usize, String, Option<u64>)> {
         let mut hit = BTreeMap::from_iter(replicas.iter().map(|(machine, _)| (*machine, Vec::new())));
-        if self.spread == Spread::AllButOne {
+        if self.damage == Damage::AllButOne {
             self.spared.extend(replicas.pop().map(|(machine, _)| machine));
         }
         let mut places = Vec::new();
@@ -96,12 +87,12 @@ impl Rot {
 }
 
 impl<C: Clients> World<C> {
-    pub(crate) fn let_rot(&mut self, spread: Spread, mut random: Stream) {
+    pub(super) fn let_rot(&mut self, damage: Damage, mut random: Stream) {
         for host in &mut self.hosts {
             host.cache_nothing(random.chance(0.5));
         }
         self.rot = Some(Rot {
-            spread,
+            damage,
             random,
             next_us: FIRST_US,
             damaged: BTreeSet::new(),
@@ -171,13 +162,13 @@ impl<C: Clients> World<C> {
                     .into_iter()
                     .filter(|(name, _)| name.starts_with("log-0")),
             );
-            if rot.spread == Spread::Everywhere
+            if rot.damage == Damage::Everywhere
                 && rot.random.chance(0.2)
                 && let Some((file, _)) = rot.draw(&segments)
             {
                 host.storage().flip(file, FRAMES_AT + rot.random.below(12));
                 rot.damaged.insert(machine);
-            } else if rot.spread == Spread::AllButOne
+            } else if rot.damage == Damage::AllButOne
                 && rot.random.chance(0.3)
                 && let Some((file, _)) = rot.draw(&segments)
                 && host

@@ -91,7 +91,7 @@ pub(crate) fn has_room_for_sickness(scenario: &Scenario) -> bool {
 
 impl<C: Clients> World<C> {
     /// Gives one node a fault that lasts, if the others are a majority.
-    pub(crate) fn let_sicken(&mut self, mut random: Stream) {
+    pub(super) fn let_sicken(&mut self, mut random: Stream) {
         self.sickness = Some(Sickness {
             ailment: Ailment::DRAWN[random.below(Ailment::DRAWN.len() as u64) as usize],
             from_us: self.load_us / 5 + random.below(self.load_us / 2),

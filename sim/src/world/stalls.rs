@@ -132,7 +132,7 @@ impl StallMonitor {
     pub(super) fn new(scenario: &Scenario) -> Self {
         Self {
             health: Health::of(scenario),
-            is_strict: false,
+            is_strict: scenario.checks.strict,
             deadline_us: us(scenario.workload.deadline_ms),
             asked_us: 0,
             pending: BTreeMap::new(),
@@ -223,11 +223,6 @@ impl<C: Clients> World<C> {
     /// Returns a list that the run fills with its stalls.
     pub(crate) fn note_stalls(&self) -> Rc<RefCell<Vec<Stall>>> {
         Rc::clone(&self.stalls.stalls)
-    }
-
-    /// Makes the run a strict one.
-    pub(crate) fn be_strict(&mut self) {
-        self.stalls.is_strict = true;
     }
 
     /// Called at every sample.

@@ -15,25 +15,16 @@ use crate::{Call, Seen, Work, WorkloadConfig, WorkloadKind, open, stored};
 
 /// The thunks of all workloads but `micro-3`, and the built-in ones.
 pub fn registry() -> Registry {
-    let mut registry = with_declared_thunks();
+    let mut registry = Registry::with_builtins();
+    register(&mut registry).expect("the names are short, distinct and not those of built-in thunks");
     open::register(&mut registry).expect("the names are short and distinct");
     registry
 }
 
-fn with_declared_thunks() -> Registry {
-    let mut registry = Registry::with_builtins();
-    register(&mut registry).expect("the names are short, distinct and not those of built-in thunks");
-    registry
-}
-
 /// The thunks that a simulation of `config` needs. Nodes tell each other the names of their thunks,
-/// so one more in every run would change the traces of all kept seeds. Workloads without open
-/// transactions also keep the records under test that go without the wrapper.
+/// so one more in every run would change the traces of all kept seeds.
 pub fn registry_for(config: &WorkloadConfig) -> Registry {
-    let mut registry = match config.parts().iter().any(|(_, part)| part.kind.is_open()) {
-        true => registry(),
-        false => with_declared_thunks().without_wrapper(),
-    };
+    let mut registry = registry();
     if config.parts().iter().any(|(_, part)| part.kind == WorkloadKind::Micro3) {
         registry
             .register::<IncrementEach>()

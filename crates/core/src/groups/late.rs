@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::layout::{Layout, Remapped};
-use super::planted::LateBug;
+use super::planted::GroupBug;
 use super::rule::Rule;
 use super::seating::Seating;
 use crate::key::{Key, KeyRange};
@@ -65,7 +65,7 @@ impl Layout {
     #[inline]
     pub fn at(self: &Arc<Self>, time: Hlc) -> &Arc<Self> {
         let earlier = self.earlier().take_while(|(upto, _)| time <= *upto).last();
-        let earlier = earlier.filter(|_| self.late_bug != Some(LateBug::LatestMap));
+        let earlier = earlier.filter(|_| !self.is_planted(GroupBug::LatestMap));
         earlier.map_or(self, |(_, layout)| layout)
     }
 
@@ -99,13 +99,13 @@ impl Layout {
     /// `seating`. A front that has yet to hear of that epoch can issue such a one (L-1, L-4).
     #[inline]
     pub fn voids(self: &Arc<Self>, time: Hlc, seating: Option<&Seating>, footprint: &Footprint) -> bool {
-        let (layout, has_bug) = (self.at(time), |bug| self.late_bug == Some(bug));
+        let layout = self.at(time);
         let closed = seating.and_then(|seating| seating.late().closed.as_ref());
         let is_known = |key| rules_known_by(key) == Some(layout.late_rules().len());
         let writes_closed = closed.is_some_and(|closed| closed.may_be_written_by(footprint, layout.map()));
         let has_other_map = layout.names_late_keys(footprint) && !footprint.reads.iter().any(is_known);
-        writes_closed && !has_bug(LateBug::WritesWhileClosed) && !has_bug(LateBug::FrontsTrusted)
-            || has_other_map && !has_bug(LateBug::RouteKept)
+        writes_closed && !self.is_planted(GroupBug::WritesWhileClosed) && !self.is_planted(GroupBug::FrontsTrusted)
+            || has_other_map && !self.is_planted(GroupBug::RouteKept)
     }
 
     /// Gives a transaction whose home follows from its keys the home that the first map gives it,
@@ -114,7 +114,7 @@ impl Layout {
     pub fn keep_home(&self, transaction: &mut Transaction, mark: fn(&Self, &mut Transaction)) {
         if let Some((_, first)) = self.earlier().last()
             && self.names_late_keys(&transaction.footprint)
-            && self.late_bug != Some(LateBug::HomeMoves)
+            && !self.is_planted(GroupBug::HomeMoves)
         {
             let mut before = transaction.clone();
             mark(first, &mut before);

@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::decreed::LateRules;
 use super::map::{GroupMap, GroupsError};
-use super::planted::{ChainBug, GroupBug, LateBug};
+use super::planted::GroupBug;
 use super::rule::Rule;
 use super::seating::{Seating, check_late};
 use super::set::GroupSet;
@@ -32,9 +32,7 @@ pub struct Layout {
     seating: Option<Arc<Seating>>,
     /// `None` while the map is the first one.
     pub(super) remapped: Option<Arc<Remapped>>,
-    bug: Option<GroupBug>,
-    pub chain_bug: Option<ChainBug>,
-    pub late_bug: Option<LateBug>,
+    pub bug: Option<GroupBug>,
 }
 
 /// How a layout has come to its map.
@@ -77,8 +75,6 @@ impl Layout {
             seating: None,
             remapped: None,
             bug: None,
-            chain_bug: None,
-            late_bug: None,
         })
     }
 

@@ -16,7 +16,7 @@ mod map;
 mod marking;
 mod note;
 mod pairs;
-pub mod planted;
+mod planted;
 mod rule;
 pub mod seating;
 mod set;
@@ -36,7 +36,6 @@ pub use note::{Fetch, Fetches, Note, Ran};
 pub use pairs::{Mismatch, PairSum};
 #[doc(hidden)]
 pub use planted::GroupBug;
-pub use planted::{ChainBug, LateBug};
 pub use rule::Rule;
 #[doc(hidden)]
 pub use seating::Seating;

@@ -40,17 +40,8 @@ pub enum GroupBug {
     EarlyDelete,
     /// The home of a transaction without declared keys follows from the keys that it has found.
     HomeByKey,
-}
 
-impl GroupBug {
-    /// All of them.
-    pub const ALL: &[Self] = <Self as strum::VariantArray>::VARIANTS;
-}
-
-/// A rule of start values that is left out. [`GroupBug`] is released, and cannot grow.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, strum::EnumString, strum::VariantArray)]
-#[strum(serialize_all = "kebab-case")]
-pub enum ChainBug {
+    // The rules of start values.
     /// A partner gives start values although a record of another runner may change them.
     OtherRunner,
     /// A runner also uses its writes from before the start value.
@@ -61,17 +52,8 @@ pub enum ChainBug {
     WritesForgotten,
     /// A runner also uses the writes of later records.
     LaterWrite,
-}
 
-impl ChainBug {
-    /// All of them.
-    pub const ALL: &[Self] = <Self as strum::VariantArray>::VARIANTS;
-}
-
-/// One of the rules L-1 to L-5 that is left out.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display, strum::EnumString, strum::VariantArray)]
-#[strum(serialize_all = "kebab-case")]
-pub enum LateBug {
+    // The late rules, L-1 to L-5.
     /// Records write a closed range.
     WritesWhileClosed,
     /// They do so if their front has not heard that it is closed.
@@ -86,7 +68,26 @@ pub enum LateBug {
     HomeMoves,
 }
 
-impl LateBug {
+impl GroupBug {
     /// All of them.
     pub const ALL: &[Self] = <Self as strum::VariantArray>::VARIANTS;
+
+    /// Those in the rules of start values.
+    pub const OF_CHAINS: &[Self] = &[
+        Self::OtherRunner,
+        Self::SinceIgnored,
+        Self::RunnerHasty,
+        Self::WritesForgotten,
+        Self::LaterWrite,
+    ];
+
+    /// Those in the late rules.
+    pub const OF_LATE_RULES: &[Self] = &[
+        Self::WritesWhileClosed,
+        Self::FrontsTrusted,
+        Self::ChecksEarly,
+        Self::RouteKept,
+        Self::LatestMap,
+        Self::HomeMoves,
+    ];
 }

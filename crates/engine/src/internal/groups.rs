@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use crate::replica::DiskState;
 pub use crate::replica::partition::{load_groups, save_groups};
-pub use plimsoll_core::groups::planted::{ChainBug, LateBug};
 use plimsoll_core::groups::seating::check_late;
 use plimsoll_core::groups::{Claims, Given, GroupMap, Layout, Note, Rule};
 use plimsoll_core::id::{GroupId, TransactionId};
@@ -77,16 +76,6 @@ pub fn claim(layout: &Layout, transaction: &mut Transaction, touched: Footprint,
         claims.widen(layout.map(), key, number == 0);
     }
     layout.mark_claims(transaction, &mut claims, None);
-}
-
-/// Plants a bug in every node with this layout.
-pub fn plant(layout: &mut Layout, bug: ChainBug) {
-    layout.chain_bug = Some(bug);
-}
-
-/// The same for a bug in the late rules.
-pub fn plant_late(layout: &mut Layout, bug: Option<LateBug>) {
-    layout.late_bug = bug;
 }
 
 /// The late rules that the handles of `registry` have been told of.

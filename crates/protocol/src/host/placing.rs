@@ -12,7 +12,7 @@ use super::super::{ChangeError, Doubt, Placement, Query, ReadMode, Refusal, Repl
 use super::{Host, Step};
 use plimsoll_core::groups::decreed::{Closed, LateRules};
 use plimsoll_core::groups::seating::check_late;
-use plimsoll_core::groups::{LateBug, Layout, Rule, SeatingError, Unread, Values};
+use plimsoll_core::groups::{GroupBug, Layout, Rule, SeatingError, Unread, Values};
 use plimsoll_core::id::{Epoch, NodeId, RequestId};
 use plimsoll_core::key::KeyRange;
 use plimsoll_core::query::Scan;
@@ -166,8 +166,8 @@ impl Host {
         tracing::info!(node = %root.id(), rules = mapped.late_rules().len(), "the map of the groups has late rules");
         // L-4: the marks of these were chosen for other owners.
         for routed in root.state.front.all_routed() {
-            routed.is_outdated = mapped.names_late_keys(&routed.record.transaction.footprint)
-                && mapped.late_bug != Some(LateBug::RouteKept);
+            routed.is_outdated =
+                mapped.names_late_keys(&routed.record.transaction.footprint) && !mapped.is_planted(GroupBug::RouteKept);
         }
         self.reading.route_anew(&mapped, now);
         (self.mapped, self.placing.has_remapped) = (mapped, true);
@@ -182,7 +182,7 @@ impl Step<'_> {
         let layout = &self.host.layout;
         let Some(seating) = layout.seating() else { return false };
         let closed = seating.late().closed.as_ref();
-        let closed = closed.filter(|_| layout.late_bug != Some(LateBug::WritesWhileClosed));
+        let closed = closed.filter(|_| !layout.is_planted(GroupBug::WritesWhileClosed));
         self.host.followed != Some(self.root.membership().epoch)
             || closed.is_some_and(|closed| closed.may_be_written_by(footprint, layout.map()))
     }
@@ -266,7 +266,7 @@ impl Step<'_> {
     /// What the next decree should say for the attempt; `None` while its ranges are being read.
     fn pursue(&mut self, phase: Phase, late: &LateRules) -> Option<LateRules> {
         let attempt = self.host.placing.attempt.as_mut()?;
-        let checks_early = self.host.mapped.late_bug == Some(LateBug::ChecksEarly) && attempt.found_empty.is_some();
+        let checks_early = self.host.mapped.is_planted(GroupBug::ChecksEarly) && attempt.found_empty.is_some();
         if attempt.found_empty != Some(phase) && !checks_early {
             if attempt.reading.replace(phase) != Some(phase) {
                 let scans = attempt.ranges().map(|range| Scan::forward(range.clone(), 1));

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{Invariant, Thoroughness, Watcher};
-use plimsoll_core::groups::{Layout, Route};
+use plimsoll_core::groups::{GroupBug, Layout, Route};
 use plimsoll_core::id::{Epoch, GroupId, NodeId, RequestId, TransactionId};
 use plimsoll_core::maps::IntoMap;
 use plimsoll_core::time::{Hlc, Timestamp};
@@ -75,7 +75,7 @@ impl Watcher {
     pub fn of_groups(layout: &Arc<Layout>, thoroughness: Thoroughness) -> Self {
         let watcher = |group| Self::new(&first_membership(layout, group), thoroughness);
         let mut sound = Layout::clone(layout);
-        sound.late_bug = None;
+        sound.bug.take_if(|bug| GroupBug::OF_LATE_RULES.contains(bug));
         let groups = Groups {
             layout: Arc::new(sound),
             watchers: layout

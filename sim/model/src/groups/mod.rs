@@ -16,7 +16,6 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use plimsoll_core::groups::{GroupBug, Layout};
-use plimsoll_engine::internal::groups::{LateBug, plant_late};
 
 pub use journal::{Check, Violation};
 use world::World;
@@ -30,20 +29,13 @@ pub struct Sweep {
     pub failed: Option<(u64, String, Violation)>,
 }
 
-/// Walks with one seed after another, until a check fails.
+/// Walks with one seed after another, until a check fails. Only every eighth seed, from seed 5 on,
+/// has late rules.
 pub fn sweep(seeds: impl IntoIterator<Item = u64>, bug: Option<GroupBug>) -> Sweep {
-    sweep_planted(seeds, &|layout| bug.into_iter().for_each(|bug| layout.plant(bug)))
-}
-
-/// The same with a bug in the late rules. Only every eighth seed has any, from seed 5 on.
-pub fn sweep_late(seeds: impl IntoIterator<Item = u64>, bug: LateBug) -> Sweep {
-    sweep_planted(seeds, &|layout| plant_late(layout, Some(bug)))
-}
-
-fn sweep_planted(seeds: impl IntoIterator<Item = u64>, plant: &dyn Fn(&mut Layout)) -> Sweep {
+    let plant = |layout: &mut Layout| bug.into_iter().for_each(|bug| layout.plant(bug));
     let mut sweep = Sweep::default();
     for seed in seeds {
-        let mut world = World::new(seed, plant);
+        let mut world = World::new(seed, &plant);
         let walked = crate::step::catch(|| world.walk()).unwrap_or_else(|words| Check::Assertion.fail(words));
         for (what, count) in &world.journal.counts {
             *sweep.counts.entry(what).or_default() += count;

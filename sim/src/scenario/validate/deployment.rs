@@ -82,7 +82,7 @@ fn check_parts(workload: &WorkloadConfig, problems: &mut Problems) {
         let keys_max = i64::MAX as u64 / part.initial_balance.max(1);
         problems.number(format!("{key}.keys"), part.keys as f64, 1.0, keys_max as f64);
         if problems.0.is_empty()
-            && let Err(error) = scripts(part)
+            && let Err(error) = scripts(part, None)
         {
             problems.add(key, error.to_string());
         }

@@ -21,8 +21,7 @@ pub(super) fn lay_out(scenario: &Scenario, topology: &Topology, problems: &mut P
         problems.add("expect.throughput.without_groups", format!("there is no group {group}"));
     }
     let Some(groups) = &scenario.world.groups else {
-        let faults = &scenario.faults;
-        if faults.group_bug().is_some() || faults.chain_bug().is_some() || faults.late_bug().is_some() {
+        if scenario.faults.group_bug().is_some() {
             problems.add(
                 "faults.bug",
                 "this bug is in the rules between groups: set world.groups.count",
@@ -60,10 +59,6 @@ pub(super) fn lay_out(scenario: &Scenario, topology: &Topology, problems: &mut P
     if let Some(bug) = scenario.faults.group_bug() {
         layout.plant(bug);
     }
-    if let Some(bug) = scenario.faults.chain_bug() {
-        plimsoll_engine::internal::groups::plant(&mut layout, bug);
-    }
-    plimsoll_engine::internal::groups::plant_late(&mut layout, scenario.faults.late_bug());
     Some(layout)
 }
 

@@ -200,7 +200,7 @@ impl Host {
             }
             Call::Submit {
                 transaction, partition, ..
-            } if outside.relays.is_some() => {
+            } => {
                 let layout = self.storage.layout();
                 *partition = layout.and_then(|layout| first_partition(layout, running.engine.registry(), transaction));
             }

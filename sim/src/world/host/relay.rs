@@ -12,8 +12,8 @@ use super::Host;
 use crate::port::RequestBody;
 
 impl Host {
-    pub(super) fn allow_relaying(&mut self, outside: &Outside) {
-        if let Some(running) = self.running.as_mut().filter(|_| outside.relays.is_some()) {
+    pub(super) fn allow_relaying(&mut self) {
+        if let Some(running) = &mut self.running {
             running.engine.allow_relaying();
         }
     }
@@ -34,7 +34,7 @@ impl Host {
     /// read could miss that write, so a node lets this happen only if it cannot catch up soon.
     pub(super) fn count_if_ahead(&self, answer: &Answer, outside: &mut Outside) {
         let engine = self.running.as_ref().map(|running| &running.engine);
-        if let (Answer::Settled(settlement, _), Some(engine), Some(_)) = (answer, engine, &outside.relays)
+        if let (Answer::Settled(settlement, _), Some(engine)) = (answer, engine)
             && engine.host().is_none()
             && settlement.record.node != self.id
             && engine.node().evaluated() < settlement.record.hlc

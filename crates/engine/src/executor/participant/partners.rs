@@ -12,7 +12,7 @@ use super::inbox::Inbox;
 use super::kept;
 use super::starts::ForeignWrites;
 use super::verdict::{Case, Kind, Parts};
-use plimsoll_core::groups::{ChainBug, Contribution, Forget, Given, GroupBug, GroupSet, Layout, Note, PairSum, Route};
+use plimsoll_core::groups::{Contribution, Forget, Given, GroupBug, GroupSet, Layout, Note, PairSum, Route};
 use plimsoll_core::handoff::{Batch, Gift, Reach};
 use plimsoll_core::id::GroupId;
 use plimsoll_core::key::Key;
@@ -135,11 +135,11 @@ impl Partners {
         let mut case = self.case_as_it_stands(at);
         if case.received.iter().any(|(_, given)| given.is_start()) {
             // H-2: a link that its runner has taken waits for no writer in any group.
-            let (written, bug) = (&self.written, self.layout.chain_bug);
+            let (written, bug) = (&self.written, self.layout.bug);
             self.received.complete(at, |start| written.complete(at, start, bug));
             case.received = self.received.of(at).to_vec();
         }
-        if case.is_link || self.layout.chain_bug.is_some() {
+        if case.is_link || self.layout.bug.is_some_and(|bug| GroupBug::OF_CHAINS.contains(&bug)) {
             case.starts = schedule.starts(at);
         }
         case
@@ -236,7 +236,7 @@ impl Partners {
         if slot.is_link
             && let Some(Note::Ran(ran)) = slot.given.as_deref().and_then(Contribution::note)
         {
-            let forgets = self.layout.chain_bug == Some(ChainBug::WritesForgotten);
+            let forgets = self.layout.is_planted(GroupBug::WritesForgotten);
             self.written.add(at, &ran.writes, if forgets { 0 } else { bytes_max });
         }
         if found.is_contradicted && !std::mem::replace(&mut self.is_contradicted, true) {
@@ -297,9 +297,9 @@ impl Partners {
 
     fn link_of(&self, footprint: &Footprint) -> Option<Link> {
         let runner = Route::runner(footprint)?;
-        match (runner == self.group, self.layout.chain_bug) {
-            (false, Some(ChainBug::OtherRunner)) => Some(Link::RunBy(GroupId::ROOT)),
-            (true, Some(ChainBug::RunnerHasty)) => None,
+        match (runner == self.group, self.layout.bug) {
+            (false, Some(GroupBug::OtherRunner)) => Some(Link::RunBy(GroupId::ROOT)),
+            (true, Some(GroupBug::RunnerHasty)) => None,
             _ if !Route::is_link(footprint, runner) => None,
             (true, _) => Some(Link::Run),
             (false, _) => Some(Link::RunBy(runner)),

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use plimsoll_core::groups::{ChainBug, Contribution, Note, Values};
+use plimsoll_core::groups::{Contribution, GroupBug, Note, Values};
 use plimsoll_core::key::{Key, Value};
 use plimsoll_core::limits::{CONTRIBUTION_BYTES_MAX, ENTRY_BYTES};
 use plimsoll_core::time::{Hlc, Timestamp};
@@ -54,22 +54,22 @@ impl ForeignWrites {
 
     /// The contribution that the giver of `start` will make to the record at `at`; `None` if this
     /// replica cannot tell. All earlier records that may write its keys must have their results.
-    pub(super) fn complete(&self, at: Timestamp, start: &Contribution, bug: Option<ChainBug>) -> Option<Contribution> {
+    pub(super) fn complete(&self, at: Timestamp, start: &Contribution, bug: Option<GroupBug>) -> Option<Contribution> {
         let (Contribution::Values(values), Some(Note::Starts(unsettled))) = (start, start.note()) else {
             return None;
         };
         let mut entries = values.entries().to_vec();
         for (key, since) in unsettled {
             let (from, below) = match bug {
-                Some(ChainBug::SinceIgnored) => (Timestamp::last_at(Hlc::ZERO), at),
-                Some(ChainBug::LaterWrite) => (*since, Timestamp::last_at(Hlc::MAX)),
+                Some(GroupBug::SinceIgnored) => (Timestamp::last_at(Hlc::ZERO), at),
+                Some(GroupBug::LaterWrite) => (*since, Timestamp::last_at(Hlc::MAX)),
                 _ => (*since, at),
             };
             let mut own = self.by_key.range((key.clone(), from.min(below))..(key.clone(), below));
             if let Some((&(_, timestamp), value)) = own.next_back() {
                 entries.retain(|(other, _)| other != key);
                 entries.extend(value.clone().map(|value| (key.clone(), Versioned { timestamp, value })));
-            } else if self.known_above.is_none_or(|known| *since <= known) && bug != Some(ChainBug::WritesForgotten) {
+            } else if self.known_above.is_none_or(|known| *since <= known) && bug != Some(GroupBug::WritesForgotten) {
                 return None;
             }
         }

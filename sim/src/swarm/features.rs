@@ -1,0 +1,80 @@
+//! The features of a seed. Each has random numbers of its own, so that a further one changes no other.
+
+use plimsoll_workload::random::Seed;
+use plimsoll_workload::{Arrivals, Distribution, WorkloadConfig, WorkloadKind};
+
+use crate::scenario::{ClientKind, Scenario, SwarmWorld};
+use crate::world::consumer::OWN_TABLE;
+use crate::world::sickness::{has_room_for_sickness, make_room_for_sickness};
+
+/// The shares of the seeds that have each of these.
+const COLD: f64 = 0.3;
+const LIVE_QUERIES: f64 = 0.3;
+const FEED: f64 = 0.3;
+const LATE_RULES: f64 = 0.6;
+const LASTING_FAULT: f64 = 1.0 / 3.0;
+const LIBRARY_CLIENT: f64 = 0.5;
+
+/// A quorum read succeeds only between writes. So in this share of the seeds with the library's
+/// client, nearly all calls are reads.
+const MOSTLY_READS: f64 = 0.3;
+const READS_SHARE: f64 = 0.9;
+
+/// Ticks dominate the cost of simulating groups, so their short load gets this many times the clients.
+const GROUPS_CLIENTS_FACTOR: usize = 5;
+
+/// The share of such loads that have hot keys.
+const SKEW: f64 = 0.75;
+
+/// Adds the features of `seed` to a scenario whose faults are drawn. Its clients and faults change
+/// only if its `world` was drawn too.
+pub(super) fn draw(scenario: &mut Scenario, world: SwarmWorld, seed: Seed) {
+    let features = &mut scenario.features;
+    features.drawn = false;
+    features.cold |= seed.stream("swarm.cold").chance(COLD);
+    features.live_queries |= seed.stream("swarm.live").chance(LIVE_QUERIES);
+    features.late_rules |= seed.stream("swarm.late-rules").chance(LATE_RULES);
+    if seed.stream("swarm.feed").chance(FEED) {
+        features.feed.get_or_insert_with(|| OWN_TABLE.to_owned());
+    }
+    scenario.checks.strict = true;
+
+    let wants_lasting_fault = seed.stream("swarm.sickness").chance(LASTING_FAULT);
+    if world == SwarmWorld::Drawn {
+        draw_client(scenario, seed);
+        if wants_lasting_fault && !scenario.faults.beyond_budget {
+            make_room_for_sickness(&mut scenario.faults);
+        }
+        if scenario.world.groups.is_some() {
+            contend(&mut scenario.workload, seed);
+        }
+    }
+    scenario.faults.lasting |= wants_lasting_fault && has_room_for_sickness(scenario);
+}
+
+fn draw_client(scenario: &mut Scenario, seed: Seed) {
+    if !seed.stream("swarm.client").chance(LIBRARY_CLIENT) {
+        return;
+    }
+    scenario.world.client = ClientKind::Library;
+    if seed.stream("swarm.reads").chance(MOSTLY_READS) {
+        let workload = &mut scenario.workload;
+        let others = workload.snapshot_reads + workload.after_reads + workload.bounded_reads;
+        workload.strict_reads = workload.strict_reads.max(READS_SHARE - others);
+    }
+}
+
+/// Gives groups the load of chains. Reservations form none: each takes an exchange, here often
+/// between regions, and a run would end before such a load is worked off.
+fn contend(workload: &mut WorkloadConfig, seed: Seed) {
+    let mut random = seed.stream("swarm.skew");
+    if workload.kind == WorkloadKind::Cycle {
+        return;
+    }
+    workload.clients_per_region *= GROUPS_CLIENTS_FACTOR;
+    // The checker cannot tell which of many unsure transfers a hot account has seen.
+    if workload.kind != WorkloadKind::Transfer && random.chance(SKEW) {
+        let (theta, think_ms) = (0.9 + 0.6 * random.unit(), 20.0 * random.unit());
+        (workload.distribution, workload.arrivals) = (Distribution::Zipf { theta }, Arrivals::Closed { think_ms });
+    }
+}

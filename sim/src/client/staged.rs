@@ -245,6 +245,7 @@ impl Script for StagedScript {
         if matches!(reply, Reply::Aborted(_) | Reply::Refused(_) | Reply::Unknown(_))
             && let Some(ended) = self.mailbox.ended()
         {
+            tracing::debug!("the release of a reservation has failed");
             return self.ended(ended);
         }
         let told = match reply {

@@ -241,7 +241,12 @@ impl Host {
         observe: &mut dyn FnMut(Seen<'_>),
     ) {
         if let HostInput::News(news) = &mut input {
-            news.iter().for_each(|(group, one)| self.exchange.on_news(*group, one));
+            for (group, one) in news.iter() {
+                self.exchange.on_news(*group, one);
+                if matches!(one, News::Missing(_)) && !self.groups[group].holds() {
+                    tracing::debug!(%group, "a replica that was given up has said what it misses");
+                }
+            }
             // The worker goes on with a replica until it is told to delete it.
             news.retain(|(group, news)| self.groups[group].holds() || *news == News::Deleted);
         }

@@ -15,10 +15,6 @@ impl GroupState {
     /// The answer to a fetch if this node does not keep that part of the stream any more. None if
     /// the fetch can be served, or if this node never had the stream.
     pub(super) fn gone(&self, fetch: &Fetch) -> Option<Gone> {
-        if !self.logs_records() {
-            // A front drops its records while the members still have them, and it has no snapshot.
-            return None;
-        }
         let (epoch, coordinator) = (fetch.epoch, fetch.coordinator);
         let oldest = self
             .epochs
@@ -40,6 +36,11 @@ impl GroupState {
             }
             dropped.min(self.evaluated())
         };
+        if !self.logs_records() {
+            // A front drops its records while the members still have them, and it has no snapshot.
+            tracing::debug!(node = %self.config.id, %epoch, "a front ignores a fetch of records that it has dropped");
+            return None;
+        }
         Some(Gone {
             epoch,
             coordinator,
@@ -186,6 +187,7 @@ impl GroupState {
             return;
         }
         let flushed = self.flushed().min(self.evaluated());
+        let epochs_before = self.epochs.ended.len();
         while excess > 0
             && let Some(period) = self.epochs.ended.pop_front_if(|period| period.is_through(flushed))
         {
@@ -194,7 +196,11 @@ impl GroupState {
         for period in self.epochs.ended.iter_mut().chain([&mut self.epochs.period]) {
             excess = excess.saturating_sub(period.drop_oldest(excess, flushed));
         }
-        self.counters.bytes_dropped_for_room += (before - self.epochs.records_bytes_kept()) as u64;
+        let freed = before - self.epochs.records_bytes_kept();
+        self.counters.bytes_dropped_for_room += freed as u64;
+        if freed == 0 && self.epochs.ended.len() < epochs_before {
+            tracing::debug!(node = %self.config.id, "forgetting an epoch for room has freed nothing");
+        }
     }
 
     /// Records above this bound are kept, even if every member has flushed them.

@@ -59,6 +59,9 @@ impl Storage {
     /// Opens what is on the disk, as a real node does. Checks that everything is there that was
     /// reported durable. The journal takes over the `inherited` results.
     pub(in crate::world) fn open(&mut self, inherited: Results) -> Result<Found, Trouble> {
+        if self.are_versions_lost {
+            tracing::debug!("the start after a repair has failed, and is tried again");
+        }
         let disk = patient(self.disk.clone(), self.pauses.clone());
         self.open_identity(&*disk)?;
         let (opening, mut states) = self.open_states(&disk)?;

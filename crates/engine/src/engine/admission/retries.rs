@@ -71,12 +71,13 @@ impl Retries {
         cx.host.is_divided
             && !cx.host.layout().is_uniform()
             && is_by_id(cx, transaction.id) == Some(false)
-            && cx.active.is_some()
+            && (cx.active.is_some() || cx.origin.has_homes_without_runners())
             && last_switch(cx).is_none_or(may_predate)
             && Header::of(transaction).call.is_declared_by_program()
     }
 
-    /// Begins the look-up for a call that is marked with the active build.
+    /// Begins the look-up for a call that is marked with the active build. It refuses the call
+    /// before the first switch.
     pub(crate) fn begin(
         &mut self,
         cx: &Context,

@@ -27,6 +27,13 @@ impl Origin {
         self.0 >= BUILDS
     }
 
+    /// Whether the cluster has logged declared calls across groups without a runner. Such a call
+    /// has its home with its least written key, whereas its retry would have it with its runner.
+    /// Only a look-up in all groups finds its outcome, so the retry must wait for the first switch.
+    pub(crate) fn has_homes_without_runners(self) -> bool {
+        self.0 < BUILDS
+    }
+
     /// Whether the cluster has never given a call its home by key.
     fn has_only_homes_by_id(self) -> bool {
         self.0 >= HOMES_BY_ID

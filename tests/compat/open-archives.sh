@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# open-archives.sh LEVEL: opens data/*-LEVEL.tar.xz with $PLIMSOLL, which is compat-apiLEVEL. That program
-# compares rows and indexes with its model, waits for the overdue jobs, and writes again.
+# open-archives.sh LEVEL: opens data/*-LEVEL.tar.xz with $PLIMSOLL, which is compat-apiLEVEL, or
+# compat-api5 for level 6. That program compares rows and indexes with its model, waits for the
+# overdue jobs, and writes again.
 LEVEL=${1:?the level of a release}
 . "$(dirname "$0")/nodes.sh"
 set -eE
 trap 'echo "failed: $BASH_COMMAND"; tail -n 3 ./*/log-?' ERR
-# From level 4 on it acts as a later build than the one that wrote them, with other arguments of a job.
-export "API${LEVEL}_TOOL=1" "API${LEVEL}_LATER=1"
-program() { timeout 300 env -u "API${LEVEL}_TOOL" "$PLIMSOLL" "$@"; }
+export API3_TOOL=1 API4_TOOL=1 API5_TOOL=1
+program() { timeout 300 env -u API3_TOOL -u API4_TOOL -u API5_TOOL "$PLIMSOLL" "$@"; }
 # From level 5 on an archive also has the sinks of its feeds.
 unpack() { rm -rf "$1" && mkdir "$1" && tar --no-same-owner -xJf "$HERE/data/$1-$LEVEL.tar.xz" -C "$1"; export API5_SINKS=$T/$1; }
 

@@ -1,32 +1,25 @@
-//! Exercises what commit 8862d8a added to Plimsoll's public interface, and asserts the results. Compile it unchanged against later releases.
-//! `api3` runs everything, on the ports $PORT+1..3. The other forms made the data of that release, and serve open-archives.sh:
-//! `api3 write FOLDER` leaves an embedded database, and `api3 read FOLDER` opens it with a newer schema, over an hour later.
-//! `api3 fill PHASE` and `api3 check PHASE` do the like for the cluster in $PLIMSOLL_NODES; `api3 rows PHASE` only reads.
+//! Checks the archives of 0.2.0 for open-archives.sh, against a model of the phases that filled them.
+//! `api3 read FOLDER` opens the embedded database with a newer schema.
+//! `api3 check PHASE` does the like for the cluster in $PLIMSOLL_NODES; `api3 rows PHASE` only reads.
 //! With API3_TOOL set, it is the command-line tool with this program's thunks and tables.
 use std::collections::{BTreeMap, HashMap};
-use std::io::{Read as _, Write as _};
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use plimsoll::id::{ClusterId, NodeId};
-use plimsoll::net::{Address, Authority, Caller, Credentials};
+use plimsoll::net::{Address, Credentials};
 use plimsoll::prelude::*;
-use plimsoll::runtime::{Builder, TableError};
+use plimsoll::runtime::Builder;
 use plimsoll::schedule::{FAILURES, JOBS, JobId};
 use plimsoll::table::catalog::TABLES;
 use plimsoll::table::{IndexedTable, Number, Taken};
 use plimsoll::thunk::{DeleteRange, Put, Registry};
 use plimsoll::time::Hlc;
-use plimsoll::{Change, Known, Profile, Refusal, Stage, Staging, decode_value, encode_value};
-use plimsoll_backup::{Archive, Keep};
-use plimsoll_sim::Kit;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 type Done<T = ()> = Result<T, Box<dyn std::error::Error>>;
 const STRICT: ReadMode = ReadMode::Strict;
-const HOUR: Duration = Duration::from_secs(3_600);
 const CENTURY: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -154,11 +147,7 @@ fn raw(phase: u64) -> Vec<(Key, Value)> {
     (0..4).map(|n| (Key::new([b"raw/", &[phase as u8, 0xfe, n][..]].concat()), Value::new(vec![n; usize::from(n) * 9_000]))).collect()
 }
 
-async fn fill(db: &Plimsoll, phase: u64, soon: Duration) -> Done {
-    if phase == 1 {
-        for table in ["users", "sessions", "notes", "ledger", "counts", "planned"] { until!(db.table_ready(table).await.is_ok()); }
-        db.submit(&prepare(soon)).await?;
-    }
+async fn fill(db: &Plimsoll, phase: u64) -> Done {
     db.submit(&DeleteRange { range: KeyRange::prefix("raw/".into()) }).await?;
     db.submit(&Put { entries: raw(phase) }).await?;
     for (id, is_saved) in steps(phase) {
@@ -210,24 +199,17 @@ async fn check(db: &Plimsoll, last: u64) -> Done {
     assert!(job.due > db.snapshot(STRICT).await?.at());
     for job in [late, JobId::named("tick")] { assert!(db.submit(&stop(job)).await?.output); }
     assert!(!db.submit(&stop(late)).await?.output);
-    fill(db, last + 1, HOUR).await?;
+    fill(db, last + 1).await?;
     rows(db, last + 1).await?;
     assert_eq!((db.row(STRICT, COUNTS, "soon").await?, db.row(STRICT, COUNTS, "late").await?), (Some(Number(1)), None));
     Ok(())
 }
 
-/// The schema with which `write` leaves its folder.
+/// The schema with which the embedded database was written.
 mod older {
     use super::*;
     #[derive(Serialize, Deserialize)]
     pub struct Price { pub euros: u32 }
-    #[derive(Serialize, Deserialize)]
-    pub enum Size { Small, Large }
-    #[derive(Serialize, Deserialize, Row)]
-    #[row(table = "items", key = id)]
-    pub struct Item { pub id: u64, pub name: String, pub size: Size, pub stock: u8 }
-    pub const PRICES: Table<u64, Price> = Table::new("prices");
-    pub const OFFERS: Table<u64, Price> = Table::new("offers");
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -259,24 +241,6 @@ fn widen(tx: &mut Evaluation<'_>, id: u32, name: String) -> Result<(), Abort> { 
 
 fn embedded(folder: &Path) -> Done<Builder> { Ok(Plimsoll::builder().replicas(3).memory(768 << 20).folder(folder).registry(registry()?)) }
 
-async fn write(folder: &Path, soon: Duration) -> Done {
-    let db = embedded(folder)?.table(older::PRICES).table(older::Item::TABLE).table(NAMES).open().await?;
-    fill(&db, 1, soon).await?;
-    for id in 0..20_u8 {
-        let (key, price) = (u64::from(id), older::Price { euros: id.into() });
-        db.submit(&older::PRICES.putting(key, &price)?).await?;
-        db.submit(&older::OFFERS.putting(key, &price)?).await?;
-        db.submit(&older::Item::TABLE.putting(key, &older::Item { id: key, name: format!("item {id}"), size: older::Size::Small, stock: 255 - id })?).await?;
-        db.submit(&NAMES.putting(id.into(), &format!("name {id}"))?).await?;
-    }
-    db.shutdown().await;
-    let db = embedded(folder)?.table(older::PRICES).table(older::Item::TABLE).table(NAMES.migrating([("exclaim", exclaim)])).open().await?;
-    db.table_ready("names").await?;
-    fill(&db, 2, soon).await?;
-    db.shutdown().await;
-    Ok(())
-}
-
 async fn read(folder: &Path) -> Done {
     let newer = || Done::Ok(embedded(folder)?.table(Item::TABLE).table(WIDE_NAMES).table(NAMES.migrating([("exclaim", exclaim), ("widen", widen)])));
     let db = newer()?.table(PRICES).open().await?;
@@ -295,96 +259,6 @@ async fn read(folder: &Path) -> Done {
     Ok(())
 }
 
-/// Rebuilding, backups, whole tables, and a batch over HTTP.
-async fn upkeep(scratch: &Path) -> Done {
-    let db = embedded(&scratch.join("three"))?.table(NAMES).open().await?;
-    db.table_ready("names").await?;
-    fill(&db, 1, Duration::from_millis(300)).await?;
-    db.shutdown().await;
-    let rebuilt = Plimsoll::rebuild([scratch.join("three")]).registry(registry()?).into_embedded(scratch.join("one"), 1)?;
-    assert!(rebuilt.missing.is_empty());
-    let db = embedded(&scratch.join("one"))?.replicas(1).open().await?;
-    db.drop_table("names").await?;
-    assert!(matches!(db.table_ready("names").await, Err(TableError::NotRegistered(_))));
-    check(&db, 1).await?;
-    assert!((1..=6).contains(&db.submit(&draw()).await?.output));
-    assert!(db.code().await.values().all(|code| code.level.number() >= 3 && code.edited.is_empty()));
-    assert_eq!(decode_value::<u8>(&encode_value(&7_u8)?)?, 7);
-
-    let archive = Archive::open(scratch.join("archive").to_str().unwrap())?;
-    archive.backup(&db).await?;
-    assert!(archive.list().await?.gaps().is_empty() && archive.verify().await?.faults.is_empty());
-    assert_eq!(archive.prune(Keep::Last(1)).await?, 0);
-    let copy = Plimsoll::builder().registry(registry()?).open().await?;
-    archive.restore(&copy, None).await?;
-    rows(&copy, 2).await?;
-    copy.clear_table("users").await?;
-    assert_eq!(copy.check_indexes("users").await?.entries, 0);
-    copy.shutdown().await;
-
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-    let address = listener.local_addr()?;
-    let api = plimsoll_http::Api::new(db.clone()).allow_origins(["https://shop.example.org".parse()?]);
-    let server = tokio::spawn(async move { api.serve(listener, None, api.router(plimsoll_http::Access::Machine)).await });
-    let ask = |request: &str, body: String| -> Done<serde_json::Value> {
-        let (mut stream, mut answer) = (std::net::TcpStream::connect(address)?, String::new());
-        write!(stream, "{request} HTTP/1.0\r\nHost: {address}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}", body.len())?;
-        stream.read_to_string(&mut answer)?;
-        Ok(serde_json::from_str(answer.split_once("\r\n\r\n").unwrap().1)?)
-    };
-    let batch = json!({ "transactions": [
-        { "call": "api3.book", "arguments": { "tenant": 9, "amount": -5 }, "id": db.next_id().to_string() },
-        { "call": "api3.count", "arguments": { "name": "fails" } },
-    ] });
-    for _ in 0..2 {
-        let results = &ask("POST /v1/batch", batch.to_string())?["results"];
-        assert_eq!(json!([results[0]["status"], results[0]["output"], results[1]["status"]]), json!([200, 1, 409]));
-    }
-    let row = &ask("GET /v1/scan?table=ledger&reverse=true&limit=1", String::new())?["entries"][0];
-    assert_eq!(json!([row["key"], row["value"]]), json!([[9, 1], -5]));
-    server.abort();
-    db.shutdown().await;
-    Ok(())
-}
-
-/// Three nodes with two groups, and a remote client.
-async fn cluster(scratch: &Path) -> Done {
-    let port: u16 = std::env::var("PORT").map_or(Ok(24_900), |port| port.parse())?;
-    let socket = |node: u32| std::net::SocketAddr::from(([127, 0, 0, 1], port + node as u16));
-    let folder = |node: u32| scratch.join(format!("node-{node}"));
-    let authority = Authority::new(ClusterId::new(7), None)?;
-    let credentials = |caller: Caller| -> Done<Credentials> {
-        let issued = authority.issue(&caller, None)?;
-        Ok(Credentials::from_pem(&issued.certificate, &issued.key, authority.certificate())?)
-    };
-    Plimsoll::cluster().groups(2).replicas(3).place([LEDGER.hashed_by::<u32>(), COUNTS.in_group(2)]).begin((1..=3).map(|node| (node, folder(node))))?;
-    let (mut nodes, mut remote) = (Vec::new(), Plimsoll::remote(credentials(Caller::Admin("ann".parse()?))?).registry(registry()?));
-    for node in 1..=3 {
-        let builder = Plimsoll::node(credentials(Caller::Node(NodeId::new(node)))?).folder(folder(node)).listen(socket(node));
-        let builder = (1..=3).filter(|peer| *peer != node).fold(builder, |builder, peer| builder.peer(peer, Address::Socket(socket(peer))));
-        nodes.push(builder.memory(256 << 20).registry(registry()?).table(NAMES).open().await?);
-        remote = remote.node(node, Address::Socket(socket(node)));
-    }
-    let db = remote.deadline(Duration::from_secs(30)).open().await?;
-    fill(&db, 1, Duration::from_millis(300)).await?;
-    check(&db, 1).await?;
-    drop(db.move_group(2, [1, 2, 3])); // only compiled
-    db.shutdown().await;
-    for node in nodes { node.shutdown().await; }
-    Ok(())
-}
-
-fn kit() {
-    let passed = Kit::new().clients(3).seconds(3).swarm_faults().seeds(1..=2).registered(User::TABLE).registered(NOTES)
-        .weighted(3, |random| save(random.below(9), random.below(3)))
-        .weighted(1, |random| remove(random.below(9)))
-        .invariant("each user has a note", |state| {
-            (state.range(&User::TABLE.all()).count() == state.range(&NOTES.all()).count()).then_some(()).ok_or("one has none".to_owned())
-        })
-        .run();
-    assert!(passed.seeds == 2 && passed.committed > 0);
-}
-
 async fn connect() -> Done<Plimsoll> {
     let folder = std::env::var("PLIMSOLL_CREDENTIALS")?;
     let pem = |name: &str| std::fs::read_to_string(format!("{folder}/{name}.pem"));
@@ -401,25 +275,12 @@ fn main() -> Done<ExitCode> {
     let args: Vec<String> = std::env::args().collect();
     tokio::runtime::Runtime::new()?.block_on(async {
         match args.get(1).map(String::as_str) {
-            Some("write") => write(args[2].as_ref(), HOUR).await,
             Some("read") => read(args[2].as_ref()).await,
-            Some("fill") => {
-                let db = connect().await?;
-                fill(&db, args[2].parse()?, HOUR).await?;
-                Ok(println!("{}", db.snapshot(STRICT).await?.at()))
-            }
             Some("rows") => rows(&connect().await?, args[2].parse()?).await.map(drop),
             Some("check") => check(&connect().await?, args[2].parse()?).await,
-            _ => {
-                let scratch = tempfile::tempdir()?;
-                write(&scratch.path().join("embedded"), Duration::from_millis(300)).await?;
-                read(&scratch.path().join("embedded")).await?;
-                upkeep(scratch.path()).await?;
-                cluster(scratch.path()).await
-            }
+            _ => Err("usage: api3 read FOLDER, or api3 rows|check PHASE".into()),
         }
     })?;
-    if args.len() == 1 { kit(); }
     eprintln!("api3: all holds");
     Ok(ExitCode::SUCCESS)
 }

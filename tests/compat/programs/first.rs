@@ -1,24 +1,14 @@
-//! A program of commit b3330cb, whose embedded database is killed under load.
-//!
-//! `first DIR` writes the database, notes each answer in `DIR/acknowledged.txt`, and aborts.
-//! `first DIR mixed` also writes bytes beside its typed values. `tests/first.rs` uses the rest.
+//! The program whose embedded database the preview has left behind, for `tests/first.rs`. It was
+//! killed under load, and has noted each answer in `acknowledged.txt`.
 
-#![allow(missing_docs)]
-
-use std::fs::{self, File};
-use std::io::Write;
+use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use plimsoll::Plimsoll;
-use plimsoll::Stage;
-use plimsoll::decode_value;
-use plimsoll::key::Key;
-use plimsoll::query::{ReadMode, Scan};
-use plimsoll::runtime::{Builder, ReadFailed};
-use plimsoll::table::{Number, Table};
-use plimsoll::thunk::{Evaluation, Put, Thunk};
-use plimsoll::transaction::{Abort, Footprint};
+use plimsoll::prelude::*;
+use plimsoll::runtime::{Builder, ReadError};
+use plimsoll::table::Number;
+use plimsoll::{Stage, decode_value};
 use serde::{Deserialize, Serialize};
 
 const AUTHORS: Table<u64, Author> = Table::new("authors");
@@ -113,7 +103,7 @@ pub async fn publish(db: &Plimsoll, author: u64, turn: u64) -> (u64, String) {
 }
 
 /// Checks that the rows agree with each other and with every answer. Returns the number of posts.
-pub async fn check(db: &Plimsoll, directory: &Path) -> Result<usize, ReadFailed> {
+pub async fn check(db: &Plimsoll, directory: &Path) -> Result<usize, ReadError> {
     let posts = db
         .rows(ReadMode::Strict, POSTS, Scan::forward(POSTS.all(), 100_000))
         .await?;
@@ -134,38 +124,4 @@ pub async fn check(db: &Plimsoll, directory: &Path) -> Result<usize, ReadFailed>
         Some(posts.len() as i64)
     );
     Ok(posts.len())
-}
-
-#[tokio::main]
-async fn main() {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let directory = Path::new(&arguments[0]);
-    let db = builder(&directory.join("data")).open().await.unwrap();
-    if arguments.len() > 1 {
-        db.submit(&Put {
-            entries: vec![("bytes".into(), "as they are".into())],
-        })
-        .await
-        .unwrap();
-    }
-    for author in 0..CLIENTS {
-        let db = db.clone();
-        let mut noted = File::options()
-            .create(true)
-            .append(true)
-            .open(directory.join("acknowledged.txt"))
-            .unwrap();
-        tokio::spawn(async move {
-            for turn in 0.. {
-                let (number, stamp) = publish(&db, author, turn).await;
-                noted
-                    .write_all(format!("{author} {number} {stamp}\n").as_bytes())
-                    .unwrap();
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        });
-    }
-    // One flush lies behind it, and seconds of the log do not.
-    tokio::time::sleep(Duration::from_secs(8)).await;
-    std::process::abort()
 }

@@ -1,17 +1,16 @@
-//! Embedded databases, with and without groups, whose process died with records in its logs that no
-//! flush covers: declared keys, key discovery, staged transactions, indexes and aborts.
+//! Embedded databases of 0.1.0, with and without groups, whose process died with records in its logs
+//! that no flush covers: declared keys, key discovery, staged transactions, indexes and aborts.
 //!
-//! `killed write DIR GROUPS` writes one, lists what it holds in `DIR/expected.txt`, and aborts.
-//! `killed read DIR GROUPS` replays the logs, and compares every byte with that list.
+//! `killed DIR GROUPS` replays the logs, and compares every byte with `DIR/expected.txt`.
 
 use std::fmt::Write;
 use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use plimsoll::{Stage, Staging};
 use plimsoll::prelude::*;
 use plimsoll::table::IndexedTable;
+use plimsoll::{Stage, Staging};
 use serde::{Deserialize, Serialize};
 
 type Failure = Box<dyn std::error::Error>;
@@ -124,26 +123,6 @@ async fn listing(db: &Plimsoll) -> Result<String, Failure> {
     Ok(lines)
 }
 
-async fn write(directory: &Path, groups: u32) -> Result<(), Failure> {
-    let db = open(directory, groups).await?;
-    transact(&db, 0).await?;
-    let flushes = async || db.replicas().await.into_iter().map(|replica| replica.flushes).collect::<Vec<_>>();
-    // The second round follows a flush at once, so that it ends well before the next one.
-    let (earlier, mut before) = (flushes().await, flushes().await);
-    db.submit(&declared("declared", 9, 3, 0, 1)).await?;
-    loop {
-        tokio::time::sleep(Duration::from_millis(500)).await;
-        let last = std::mem::replace(&mut before, flushes().await);
-        if before == last && before.iter().zip(&earlier).all(|(now, then)| now != then) {
-            break;
-        }
-    }
-    transact(&db, 1).await?;
-    std::fs::write(directory.join("expected.txt"), listing(&db).await?)?;
-    assert_eq!(flushes().await, before, "a flush came before the crash: run it again");
-    std::process::abort()
-}
-
 async fn read(directory: &Path, groups: u32) -> Result<(), Failure> {
     let db = open(directory, groups).await?;
     let expected = std::fs::read_to_string(directory.join("expected.txt"))?;
@@ -160,8 +139,7 @@ async fn read(directory: &Path, groups: u32) -> Result<(), Failure> {
 async fn main() -> Result<(), Failure> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match &arguments[..] {
-        [task, directory, groups] if task == "write" => write(directory.as_ref(), groups.parse()?).await,
-        [task, directory, groups] if task == "read" => read(directory.as_ref(), groups.parse()?).await,
-        _ => Err("usage: killed write|read DIR GROUPS".into()),
+        [directory, groups] => read(directory.as_ref(), groups.parse()?).await,
+        _ => Err("usage: killed DIR GROUPS".into()),
     }
 }

@@ -1,9 +1,10 @@
-//! A node and a client that compile against release 0.1.0 (with `--cfg level_2`), later ones and
-//! this tree, for `tests/rolling.rs`. Both run until their standard input ends.
+//! A node and a client that compile against releases 0.4.0 and 0.5.0 and this tree, for
+//! `tests/rolling.rs`. Both run until their standard input ends.
 //!
-//! `rolling node DIR N ADDRESS...` serves, and `rolling client DIR N ADDRESS...` prints a line when
-//! a call begins and when it ends. A call appends to one list and reads another, with declared
-//! keys, without them, or in stages. The lists are indexed by their length.
+//! `rolling node DIR N ADDRESS...` serves, and prints its log if it is of this tree.
+//! `rolling client DIR N ADDRESS...` prints a line when a call begins and when it ends. A call
+//! appends to one list and reads another, with declared keys, without them, or in stages. The lists
+//! are indexed by their length.
 
 #![allow(missing_docs)]
 
@@ -132,12 +133,13 @@ async fn main() -> Result<(), Failure> {
     let (directory, own, addresses) = (Path::new(&arguments[1]), arguments[2].parse::<u32>()?, &arguments[3..]);
     match arguments[0].as_str() {
         "begin" => Plimsoll::begin((1..=own).map(|node| (node, directory.join(format!("data-{node}")))))?,
-        #[cfg(not(level_2))]
         "begin-groups" => Plimsoll::cluster()
             .groups(2)
             .place([LISTS.hashed_by::<u64>(), PLAIN.hashed_by::<u64>()])
             .begin((1..=own).map(|node| (node, directory.join(format!("data-{node}")))))?,
         "node" => {
+            #[cfg(not(any(level_5, level_6)))]
+            tracing_subscriber::fmt().with_ansi(false).init();
             let mut builder = Plimsoll::node(credentials(&directory.join(format!("node-{own}"))));
             for (node, address) in (1..).zip(addresses) {
                 builder = if node == own {

@@ -1,7 +1,6 @@
 //! The data of commit b3330cb, which has format 1, is migrated whole.
 
 #[path = "../programs/first.rs"]
-#[allow(dead_code)]
 mod program;
 
 use std::collections::BTreeMap;

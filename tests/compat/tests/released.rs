@@ -1,5 +1,4 @@
-//! What commit ddcce5b released keeps working: its programs and its data. The gate also
-//! runs `open-cluster.sh`, for the data of the command line.
+//! The embedded databases of 0.1.0 open whole.
 
 use std::process::Command;
 
@@ -9,25 +8,20 @@ const API: &str = env!("CARGO_BIN_EXE_compat-api");
 const KILLED: &str = env!("CARGO_BIN_EXE_compat-killed");
 
 #[test]
-fn a_program_written_for_the_release_gives_the_same_results() {
-    run(&mut Command::new(API));
-}
-
-#[test]
 fn a_database_that_the_release_shut_down_opens_whole() {
     let directory = unpacked("embedded.tgz");
     let data = directory.path().join("api-folder-ddcce5b");
-    run(Command::new(API).arg("read").arg(data));
+    run(Command::new(API).arg(data));
 }
 
 #[test]
 fn unflushed_records_of_the_release_replay_to_the_same_bytes() {
     let directory = unpacked("killed.tar.xz");
-    run(Command::new(KILLED).arg("read").arg(directory.path()).arg("0"));
+    run(Command::new(KILLED).arg(directory.path()).arg("0"));
 }
 
 #[test]
 fn unflushed_records_of_the_release_replay_to_the_same_bytes_in_groups() {
     let directory = unpacked("killed-groups.tar.xz");
-    run(Command::new(KILLED).arg("read").arg(directory.path()).arg("3"));
+    run(Command::new(KILLED).arg(directory.path()).arg("3"));
 }

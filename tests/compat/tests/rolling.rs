@@ -1,5 +1,5 @@
-//! The processes of an earlier release are upgraded one by one, under the load of an old and a new
-//! client. `.ci/long upgrade` builds `programs/rolling.rs` against that release, and runs this.
+//! Upgrades of real processes under load. `.ci/long upgrade` builds the programs against the last
+//! two releases, and runs this.
 
 #[path = "../../shape/ports.rs"]
 mod ports;
@@ -8,6 +8,7 @@ mod ports;
 mod program;
 
 use std::fs::{self, File};
+use std::ops::RangeInclusive;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -16,6 +17,7 @@ use std::time::Duration;
 use plimsoll::id::{ClusterId, NodeId};
 use plimsoll::net::{Authority, Caller};
 use plimsoll::prelude::*;
+use plimsoll::thunk::Put;
 use plimsoll::time::Hlc;
 use plimsoll_core::thunk::Level;
 use plimsoll_workload::check::{Checks, Observed, Verdict, Workload};
@@ -23,10 +25,30 @@ use plimsoll_workload::history::{Entry, History, MicroOperation, Phase};
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
+use crate::support::run;
+
 const NEW: &str = env!("CARGO_BIN_EXE_compat-rolling");
+/// The level of the last release.
+const LAST_LEVEL: u32 = 6;
 
 /// How long the clients work after each step. It is longer than the time between two flushes.
 const STEP: Duration = Duration::from_secs(7);
+
+/// The program of a release, whose path is in this variable.
+fn released(variable: &str) -> String {
+    std::env::var(variable).unwrap_or_else(|_| panic!("`.ci/long upgrade` sets {variable}"))
+}
+
+/// Waits until the condition holds.
+async fn until(what: &str, condition: impl AsyncFn() -> bool) {
+    let holds = async {
+        while !condition().await {
+            sleep(Duration::from_millis(200)).await;
+        }
+    };
+    let waited = timeout(Duration::from_secs(90), holds).await;
+    waited.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
+}
 
 /// A process that is killed when it is dropped.
 struct Process(Child);
@@ -83,12 +105,12 @@ impl Site {
         Process(command.stdin(Stdio::piped()).stdout(output).spawn().unwrap())
     }
 
-    async fn handle(&self) -> Plimsoll {
+    async fn handle(&self, nodes: RangeInclusive<u32>) -> Plimsoll {
         let mut builder = Plimsoll::remote(program::credentials(&self.directory.path().join("client")));
-        for (node, address) in (1..).zip(&self.addresses) {
-            builder = builder.node(node, address.parse().unwrap());
+        for node in nodes {
+            builder = builder.node(node, self.addresses[node as usize - 1].parse().unwrap());
         }
-        builder.open().await.unwrap()
+        builder.deadline(Duration::from_secs(60)).open().await.unwrap()
     }
 }
 
@@ -121,73 +143,100 @@ fn entries(output: &Path) -> Vec<Entry> {
     fs::read_to_string(output).unwrap().lines().map(entry).collect()
 }
 
-/// Checks that all nodes serve, and that those which report a level report this one.
-async fn check_level(db: &Plimsoll, count: u32, expected: u32) {
+/// Waits until all nodes are at this level, and checks that none has diverged.
+async fn check_level(db: &Plimsoll, count: u32, level: u32) {
+    let is_reached = async || {
+        let code = db.code().await;
+        code.len() == count as usize && code.values().all(|code| code.level.number() == level)
+    };
+    until(&format!("all nodes are at level {level}"), is_reached).await;
     let replicas = db.replicas().await;
     assert!(
         replicas.len() == count as usize && replicas.iter().all(|replica| replica.divergence.is_none()),
         "{replicas:#?}"
     );
-    let levels = Vec::from_iter(db.code().await.into_values().map(|code| code.level.number()));
-    assert!(expected == 2 || levels.len() == replicas.len(), "{levels:?}");
-    assert!(
-        levels.iter().all(|level| *level == expected),
-        "{levels:?}, and not {expected}"
-    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a build of that release: `.ci/long upgrade`"]
-async fn a_cluster_of_level_2_is_upgraded_under_load_without_a_failed_call() {
-    upgrade(2, "begin", 3).await;
+#[ignore = "needs builds of the releases: `.ci/long upgrade`"]
+async fn a_cluster_of_the_last_release_is_upgraded_under_load_without_a_failed_call() {
+    upgrade("begin", 3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a build of that release: `.ci/long upgrade`"]
-async fn a_cluster_of_level_3_is_upgraded_under_load_without_a_failed_call() {
-    upgrade(3, "begin", 3).await;
+#[ignore = "needs builds of the releases: `.ci/long upgrade`"]
+async fn a_cluster_of_the_last_release_with_groups_is_upgraded_under_load_without_a_failed_call() {
+    upgrade("begin-groups", 6).await;
+}
+
+#[test]
+#[ignore = "needs builds of the releases: `.ci/long upgrade`"]
+fn a_killed_cluster_of_an_earlier_release_starts_and_keeps_every_acknowledged_call() {
+    for shape in ["plain", "groups"] {
+        let directory = tempfile::tempdir().unwrap();
+        let mut write = Command::new(released("EARLIER_CRASHED"));
+        run(write.arg("write").arg(directory.path()).arg(shape));
+        // The machine has not restarted, so the nodes must do without a stand-in.
+        fs::remove_file(directory.path().join("build")).unwrap();
+        let mut check = Command::new(env!("CARGO_BIN_EXE_compat-crashed"));
+        assert!(check.arg("check").arg(directory.path()).status().unwrap().success());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a build of that release: `.ci/long upgrade`"]
-async fn a_cluster_of_level_3_with_groups_is_upgraded_under_load_without_a_failed_call() {
-    upgrade(3, "begin-groups", 6).await;
+#[ignore = "needs builds of the releases: `.ci/long upgrade`"]
+async fn a_node_of_an_earlier_release_is_refused_beside_new_ones_until_it_is_upgraded() {
+    let (old, site) = (released("EARLIER_ROLLING"), Site::new(3));
+    site.start(&old, "begin", 3).end();
+    let mut nodes = Vec::from_iter((1..=3).map(|node| site.start(&old, "node", node)));
+    let mut client = site.start(&old, "client", 1);
+    let has_calls = async || {
+        fs::read_to_string(site.output("client", 1))
+            .unwrap()
+            .matches(" ok ")
+            .count()
+            > 50
+    };
+    until("the old nodes serve", has_calls).await;
+    client.end();
+
+    for node in [1, 2] {
+        nodes[node as usize - 1].end();
+        nodes[node as usize - 1] = site.start(NEW, "node", node);
+    }
+    let advice = || {
+        let log = fs::read_to_string(site.output("node", 1)).unwrap();
+        let is_advice = |line: &&str| line.contains("peer=n3") && line.contains("start it with this release");
+        log.lines().find(is_advice).map(String::from)
+    };
+    until("node 1 says what to do about node 3", async || advice().is_some()).await;
+    println!("{}", advice().unwrap());
+
+    // The new nodes serve, and the old one learns nothing of that.
+    let db = site.handle(1..=2).await;
+    let entries = vec![("beside".into(), "an old node".into())];
+    let written = db.submit(&Put { entries }).await.unwrap().timestamp;
+    sleep(STEP).await;
+    let of_old = site.handle(3..=3).await.replicas().await;
+    assert!(of_old.len() == 1 && of_old[0].evaluated < written.hlc, "{of_old:#?}");
+
+    nodes[2].end();
+    nodes[2] = site.start(NEW, "node", 3);
+    check_level(&site.handle(1..=3).await, 3, Level::CURRENT.number()).await;
+    let read = site.handle(3..=3).await.get("beside").await.unwrap();
+    assert_eq!(read, Some("an old node".into()));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a build of that release: `.ci/long upgrade`"]
-async fn a_cluster_of_level_4_is_upgraded_under_load_without_a_failed_call() {
-    upgrade(4, "begin", 3).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a build of that release: `.ci/long upgrade`"]
-async fn a_cluster_of_level_4_with_groups_is_upgraded_under_load_without_a_failed_call() {
-    upgrade(4, "begin-groups", 6).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a build of that release: `.ci/long upgrade`"]
-async fn a_cluster_of_level_5_is_upgraded_under_load_without_a_failed_call() {
-    upgrade(5, "begin", 3).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a build of that release: `.ci/long upgrade`"]
-async fn a_cluster_of_level_5_with_groups_is_upgraded_under_load_without_a_failed_call() {
-    upgrade(5, "begin-groups", 6).await;
-}
-
-async fn upgrade(level: u32, begin: &str, count: u32) {
-    let old = std::env::var(format!("PLIMSOLL_ROLLING_{level}")).expect("the path of that release's program");
+async fn upgrade(begin: &str, count: u32) {
+    let old = released("LAST_ROLLING");
     let site = Site::new(count);
     site.start(&old, begin, count).end();
     let mut nodes = Vec::from_iter((1..=count).map(|node| site.start(&old, "node", node)));
-    let db = site.handle().await;
+    let db = site.handle(1..=count).await;
     db.get("ready").await.unwrap();
-    let mut clients = [site.start(&old, "client", 1), site.start(NEW, "client", 2)];
+    let mut clients = vec![site.start(&old, "client", 1), site.start(NEW, "client", 2)];
     sleep(STEP).await;
-    check_level(&db, count, level).await;
+    check_level(&db, count, LAST_LEVEL).await;
 
     // Node 1 is killed with the new release, and goes back once.
     let mut steps = Vec::from_iter((1..count).map(|node| (node, NEW, node % 2 == 0)));
@@ -204,19 +253,28 @@ async fn upgrade(level: u32, begin: &str, count: u32) {
         *process = site.start(program, "node", node);
         sleep(STEP).await;
         println!("step {step}");
-        check_level(&db, count, if step < switch { level } else { Level::CURRENT.number() }).await;
+        check_level(
+            &db,
+            count,
+            if step < switch {
+                LAST_LEVEL
+            } else {
+                Level::CURRENT.number()
+            },
+        )
+        .await;
     }
+    // An old client also works if it connects only after the rise.
+    clients.push(site.start(&old, "client", 3));
+    sleep(STEP).await;
     clients.iter_mut().for_each(Process::end);
 
-    let [of_old, of_new] = [1, 2].map(|client| entries(&site.output("client", client)));
-    println!(
-        "{} calls of the old client, {} of the new one",
-        of_old.len() / 2,
-        of_new.len() / 2
-    );
-    assert!(of_old.len() > 200 && of_new.len() > 200);
+    let of_clients = [1, 2, 3].map(|client| entries(&site.output("client", client)));
+    let [of_old, of_new, of_late] = of_clients.each_ref().map(|entries| entries.len() / 2);
+    println!("{of_old} calls of the old client, {of_new} of the new one, {of_late} of the late old one");
+    assert!(of_old > 100 && of_new > 100 && of_late > 0);
     let mut history = History {
-        entries: [of_old, of_new].concat(),
+        entries: of_clients.concat(),
     };
     history.entries.sort_by_key(|entry| entry.time_us);
     let verdicts = Checks::new(Workload::ListAppend).run(&Observed::history(&history));
@@ -252,10 +310,5 @@ async fn upgrade(level: u32, begin: &str, count: u32) {
     nodes[0].end();
     assert!(!site.start(&old, "node", 1).0.wait().unwrap().success());
     nodes[0] = site.start(NEW, "node", 1);
-    let is_back = async {
-        while db.replicas().await.len() < count as usize {
-            sleep(Duration::from_millis(100)).await;
-        }
-    };
-    timeout(STEP * 4, is_back).await.unwrap();
+    check_level(&db, count, Level::CURRENT.number()).await;
 }

@@ -1,12 +1,14 @@
 //! Text that people wrote: how it is read from files, and how it is shown on terminals.
 //!
 //! Every text input of the command line and the simulator is read here, so that all of them accept
-//! the same files: UTF-8 or UTF-16, with or without a byte order mark, with LF, CRLF or CR.
+//! the same files: UTF-8, or UTF-16 with a byte order mark, with LF, CRLF or CR.
 
 use std::borrow::Cow;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
+
+use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 
 /// The limit of a line, and of a file that is read whole, so that a device or a dump that is named
 /// by mistake cannot exhaust memory.
@@ -88,20 +90,11 @@ pub fn escaped(text: &str) -> Cow<'_, str> {
     Cow::Owned(safe)
 }
 
-#[derive(Clone, Copy, Debug)]
-enum Encoding {
-    Utf8,
-    /// With the function that reads a code unit in the file's byte order.
-    Utf16(fn([u8; 2]) -> u16),
-}
-
 /// The lines of a source of any size, without their endings. An error names its line, and is the
 /// last item.
 #[derive(Debug)]
 pub struct Lines<R> {
-    /// The bytes that were read to detect the encoding, then the rest.
-    source: io::Chain<io::Cursor<Vec<u8>>, BufReader<R>>,
-    encoding: Option<Encoding>,
+    source: BufReader<DecodeReaderBytes<R, Vec<u8>>>,
     number: usize,
     /// The last line ended with CR, so an LF that follows belongs to it.
     is_after_cr: bool,
@@ -111,31 +104,21 @@ pub struct Lines<R> {
 impl<R: Read> Lines<R> {
     /// Reads nothing before the first line is asked for.
     pub fn new(source: R) -> Self {
+        // UTF-8 passes through undecoded, because the decoder would replace invalid bytes silently.
+        let decoded = DecodeReaderBytesBuilder::new()
+            .utf8_passthru(true)
+            .strip_bom(true)
+            .build(source);
         Self {
-            source: io::Cursor::default().chain(BufReader::new(source)),
-            encoding: None,
+            source: BufReader::new(decoded),
             number: 0,
             is_after_cr: false,
             has_failed: false,
         }
     }
 
-    fn encoding(&mut self) -> io::Result<Encoding> {
-        if let Some(encoding) = self.encoding {
-            return Ok(encoding);
-        }
-        let (head, rest) = self.source.get_mut();
-        rest.take(2).read_to_end(head.get_mut())?;
-        Ok(*self.encoding.insert(match head.get_ref()[..] {
-            [0xff, 0xfe] | [1..0x80, 0] => Encoding::Utf16(u16::from_le_bytes),
-            [0xfe, 0xff] | [0, 1..0x80] => Encoding::Utf16(u16::from_be_bytes),
-            _ => Encoding::Utf8,
-        }))
-    }
-
     /// Reads up to the next CR or LF. Returns the text before it, and which of them it was.
     fn piece(&mut self) -> io::Result<(String, Option<u8>)> {
-        let encoding = self.encoding()?;
         let mut bytes = Vec::new();
         let ending = loop {
             if bytes.len() > BYTES_MAX {
@@ -147,34 +130,19 @@ impl<R: Read> Lines<R> {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) => return Err(error),
             };
-            let is_ending = |byte: &u8| matches!(byte, b'\r' | b'\n');
-            // In UTF-16 the bytes of an ending also occur within other characters.
-            let count = match encoding {
-                Encoding::Utf8 => buffer.iter().position(is_ending).map_or(buffer.len(), |at| at + 1),
-                Encoding::Utf16(_) => 1,
-            };
+            let end = buffer.iter().position(|byte| matches!(byte, b'\r' | b'\n'));
+            let count = end.map_or(buffer.len(), |at| at + 1);
             bytes.extend_from_slice(&buffer[..count]);
             self.source.consume(count);
-            let (last, width) = match (encoding, &bytes[..]) {
-                (Encoding::Utf16(unit), [.., a, b]) if bytes.len() % 2 == 0 => (u8::try_from(unit([*a, *b])).ok(), 2),
-                (Encoding::Utf16(_), _) => continue,
-                (Encoding::Utf8, _) => (bytes.last().copied(), 1),
-            };
-            if let Some(ending) = last.filter(is_ending) {
-                bytes.truncate(bytes.len() - width);
-                break Some(ending);
+            if end.is_some() {
+                break bytes.pop();
             }
         };
-        let text = match encoding {
-            Encoding::Utf8 => String::from_utf8(bytes).ok(),
-            Encoding::Utf16(unit) => {
-                let (pairs, rest) = bytes.as_chunks();
-                let letters = char::decode_utf16(pairs.iter().copied().map(unit));
-                letters.collect::<Result<_, _>>().ok().filter(|_| rest.is_empty())
-            }
-        };
-        let text = text.ok_or_else(|| self.invalid("is not valid UTF-8 or UTF-16; save the file as UTF-8 text"))?;
-        Ok((text, ending))
+        // Zero bytes are valid UTF-8, but only binary files and UTF-16 without a mark have them.
+        match String::from_utf8(bytes) {
+            Ok(text) if !text.contains('\0') => Ok((text, ending)),
+            _ => Err(self.invalid("is not valid UTF-8 text; save the file as UTF-8, or as UTF-16 with a byte order mark")),
+        }
     }
 
     fn line(&mut self) -> io::Result<Option<String>> {
@@ -233,7 +201,8 @@ mod tests {
             let clean: String = ["first".to_owned()].iter().chain(&lines).map(|line| format!("{line}\n")).collect();
             let saved = format!("{mark}{}", clean.replace('\n', ending));
             prop_assert_eq!(entries(&saved).collect::<Vec<_>>(), entries(&clean).collect::<Vec<_>>());
-            let utf16 = |bytes: fn(u16) -> [u8; 2]| saved.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
+            let marked = format!("\u{feff}{}", clean.replace('\n', ending));
+            let utf16 = |bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
             for bytes in [saved.clone().into_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
                 prop_assert_eq!(&read_from(&bytes[..], 1_000).unwrap(), &clean);
                 prop_assert_eq!(&read_from(Trickle(&bytes), 1_000).unwrap(), &clean);
@@ -246,13 +215,18 @@ mod tests {
         for (saved, clean) in [("", ""), ("\u{feff}", ""), ("a", "a\n"), ("a\r\n\u{feff}b", "a\nb\n")] {
             assert_eq!(read_from(saved.as_bytes(), 10).unwrap(), clean);
         }
+        assert_eq!(read_from(&b"\xff\xfe"[..], 10).unwrap(), "");
     }
 
     #[test]
     fn what_is_not_text_is_refused_with_its_line() {
-        for bytes in [&b"a\r\nZ\xfcrich\n"[..], b"\xff\xfe\n\0a", b"\xff\xfe\n\0\0\xd8"] {
+        for bytes in [&b"a\r\nZ\xfcrich\n"[..], b"\xef\xbb\xbfa\nZ\xfcrich\n", b"a\nb\0\n"] {
             let error = read_from(bytes, 100).unwrap_err().to_string();
             assert!(error.starts_with("line 2 is not valid UTF-8"), "{error}");
+        }
+        for unmarked_utf16 in [b"a\0\n\0", b"\0a\0\n"] {
+            let error = read_from(&unmarked_utf16[..], 100).unwrap_err().to_string();
+            assert!(error.starts_with("line 1 ") && error.contains("byte order mark"), "{error}");
         }
         let endless = read_from(io::repeat(b'\n'), 100).unwrap_err();
         assert_eq!(endless.kind(), io::ErrorKind::FileTooLarge);

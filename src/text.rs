@@ -90,6 +90,30 @@ pub fn escaped(text: &str) -> Cow<'_, str> {
     Cow::Owned(safe)
 }
 
+/// Lays out rows of equal length in columns that are as wide as necessary, two spaces apart. The
+/// columns with the indexes in `right_aligned` are padded on the left.
+pub fn columns(rows: &[impl AsRef<[String]>], right_aligned: &[usize]) -> String {
+    let mut widths = vec![0; rows.first().map_or(0, |row| row.as_ref().len())];
+    for row in rows {
+        for (width, cell) in widths.iter_mut().zip(row.as_ref()) {
+            *width = cell.chars().count().max(*width);
+        }
+    }
+    let mut text = String::new();
+    for row in rows {
+        let mut line = String::new();
+        for (column, (cell, width)) in row.as_ref().iter().zip(&widths).enumerate() {
+            line += &match right_aligned.contains(&column) {
+                true => format!("{cell:>width$}  "),
+                false => format!("{cell:<width$}  "),
+            };
+        }
+        text += line.trim_end();
+        text.push('\n');
+    }
+    text
+}
+
 /// The lines of a source of any size, without their endings. An error names its line, and is the
 /// last item.
 #[derive(Debug)]
@@ -141,7 +165,10 @@ impl<R: Read> Lines<R> {
         // Zero bytes are valid UTF-8, but only binary files and UTF-16 without a mark have them.
         match String::from_utf8(bytes) {
             Ok(text) if !text.contains('\0') => Ok((text, ending)),
-            _ => Err(self.invalid("is not valid UTF-8 text; save the file as UTF-8, or as UTF-16 with a byte order mark")),
+            _ => {
+                Err(self
+                    .invalid("is not valid UTF-8 text; save the file as UTF-8, or as UTF-16 with a byte order mark"))
+            }
         }
     }
 
@@ -226,7 +253,10 @@ mod tests {
         }
         for unmarked_utf16 in [b"a\0\n\0", b"\0a\0\n"] {
             let error = read_from(&unmarked_utf16[..], 100).unwrap_err().to_string();
-            assert!(error.starts_with("line 1 ") && error.contains("byte order mark"), "{error}");
+            assert!(
+                error.starts_with("line 1 ") && error.contains("byte order mark"),
+                "{error}"
+            );
         }
         let endless = read_from(io::repeat(b'\n'), 100).unwrap_err();
         assert_eq!(endless.kind(), io::ErrorKind::FileTooLarge);
@@ -241,6 +271,12 @@ mod tests {
     #[test]
     fn control_characters_are_escaped_and_layout_is_kept() {
         assert_eq!(escaped("ä\t\x1b[2J\r\u{9b}\n"), "ä\t\\u{1b}[2J\\r\\u{9b}\n");
+    }
+
+    #[test]
+    fn columns_are_as_wide_as_their_longest_cell() {
+        let rows = [["name", "calls", "note"], ["Zürich", "7", ""]].map(|row| row.map(str::to_owned));
+        assert_eq!(columns(&rows, &[1]), "name    calls  note\nZürich      7\n");
     }
 
     #[test]

@@ -288,31 +288,20 @@ impl Study {
     pub fn table(&self) -> String {
         let heads: Vec<String> = self.heads().into_iter().map(str::to_owned).collect();
         let lines: Vec<Vec<String>> = std::iter::once(heads).chain(self.cells()).collect();
-        let mut text = aligned(&lines);
+        let mut text = plimsoll::text::columns(&lines, &[]);
         let _ = match self.seeds {
             1 => writeln!(text, "(one seed; use more to estimate the variance)"),
             seeds => writeln!(text, "(means of {seeds} seeds, with 95 % confidence intervals)"),
         };
         if !self.changes.is_empty() {
-            let _ = write!(text, "\nagainst the earlier study:\n{}", aligned(&self.change_lines()));
+            text += "\nagainst the earlier study:\n";
+            text += &plimsoll::text::columns(&self.change_lines(), &[]);
         }
         for doubt in self.doubts() {
             let _ = writeln!(text, "{doubt}");
         }
         text
     }
-}
-
-/// Writes lines of cells so that their columns are aligned.
-fn aligned(lines: &[Vec<String>]) -> String {
-    let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max();
-    let widths: Vec<usize> = (0..lines[0].len()).filter_map(width).collect();
-    let mut text = String::new();
-    for line in lines {
-        let padded = line.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
-        let _ = writeln!(text, "{}", padded.collect::<Vec<_>>().join("  ").trim_end());
-    }
-    text
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use plimsoll::Plimsoll;
+use plimsoll::text::columns;
 use plimsoll_engine::internal::figures::{Figures, combined, shown};
 use plimsoll_engine::internal::handle::Handle;
 use serde_json::json;
@@ -108,18 +109,5 @@ fn table(all: &[Figures]) -> String {
         return "none of the program's functions has run since the nodes started\n".to_owned();
     }
     let rows = Vec::from_iter([HEADINGS.map(str::to_owned)].into_iter().chain(all.iter().map(cells)));
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).fold(0, usize::max);
-    let widths: [usize; 9] = std::array::from_fn(width);
-    let line = |row: &[String; 9]| {
-        let cells = row
-            .iter()
-            .zip(widths)
-            .enumerate()
-            .map(|(column, (cell, width))| match column {
-                0 | 1 => format!("{cell:<width$}"),
-                _ => format!("{cell:>width$}"),
-            });
-        Vec::from_iter(cells).join("  ") + "\n"
-    };
-    rows.iter().map(line).collect()
+    columns(&rows, &[2, 3, 4, 5, 6, 7, 8])
 }

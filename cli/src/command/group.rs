@@ -9,13 +9,14 @@ use plimsoll::Change;
 use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
 use plimsoll::runtime::{ChangeMembersError, GroupLoad};
+use plimsoll::text::columns;
 use plimsoll::thunk::Registry;
 use plimsoll_core::groups::{GroupId, GroupSet, Layout, Rule};
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 
 use super::init::rules;
-use super::members::{Asked, columns, listed, numbers};
+use super::members::{Asked, listed, numbers};
 use super::{Answer, Failure, say};
 use crate::ask::access::{Access, node_number};
 use crate::ask::with_database;
@@ -269,7 +270,10 @@ async fn list(database: &Plimsoll, layout: &Layout) -> Result<Answer, String> {
             "differs_from": partners,
         }));
     }
-    let answer = Answer::new(format!("{}\n{keys_text}", columns(&lines)), json!({ "groups": groups }));
+    let answer = Answer::new(
+        format!("{}\n{keys_text}", columns(&lines, &[])),
+        json!({ "groups": groups }),
+    );
     Ok(match differing {
         Some(refusal) => answer.failed(refusal.to_string()),
         None => answer,

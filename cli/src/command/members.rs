@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
+use plimsoll::text::columns;
 use plimsoll_engine::internal::handle::Handle;
 
 use plimsoll::runtime::BuildStatus;
@@ -337,7 +338,7 @@ fn report(asked: &BTreeSet<u32>, found: &Found) -> Answer {
             "group {group} is unavailable: it needs a majority of {members}"
         ));
     }
-    let answer = Answer::new(columns(&lines), json!({ "nodes": nodes }));
+    let answer = Answer::new(columns(&lines, &[]), json!({ "nodes": nodes }));
     match unsound.is_empty() {
         true => answer,
         false => answer.failed(unsound.join("; ")),
@@ -363,21 +364,6 @@ fn with_code(
     // Scripts read the table line by line.
     code::lines(nodes, code, builds).iter().for_each(say);
     answer
-}
-
-/// Formats lines in columns that are as wide as necessary.
-pub(super) fn columns<const N: usize>(lines: &[[String; N]]) -> String {
-    let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0);
-    let widths: [usize; N] = std::array::from_fn(width);
-    let line = |line: &[String; N]| {
-        let cells: String = line
-            .iter()
-            .zip(widths)
-            .map(|(cell, width)| format!("{cell:width$}  "))
-            .collect();
-        cells.trim_end().to_owned() + "\n"
-    };
-    lines.iter().map(line).collect()
 }
 
 impl Ask for SkipArguments {

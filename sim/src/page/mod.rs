@@ -19,6 +19,7 @@ use std::fmt::Write;
 use chart::{Chart, Line, Scale, Span};
 use curves::Curves;
 pub(crate) use faults::{Fault, faults_of};
+use indicatif::HumanCount;
 pub use placement::of_placement;
 use series::Series;
 pub(crate) use story::{Heading, Step, Story, Touched, of_story};
@@ -300,7 +301,7 @@ fn counts(page: &mut String, title: &str, counts: impl Iterator<Item = (String, 
             page,
             "<tr><td>{}</td><td><span{class}>{}</span></td></tr>",
             escaped(&what),
-            grouped(times)
+            HumanCount(times)
         );
     }
     page.push_str("</table>\n");
@@ -312,19 +313,6 @@ fn row(page: &mut String, cell: &str, values: impl IntoIterator<Item = impl AsRe
         let _ = write!(page, "<{cell}>{}</{cell}>", escaped(value.as_ref()));
     }
     page.push_str("</tr>\n");
-}
-
-/// A number with its digits in groups of three.
-fn grouped(number: u64) -> String {
-    let digits = number.to_string();
-    let mut text = String::new();
-    for (place, digit) in digits.char_indices() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
 }
 
 /// Text with the special characters of HTML escaped.
@@ -380,13 +368,5 @@ mod tests {
         assert!(page.contains("a check failed") && page.contains(&evidence));
         let checks = page.split("<h2>Checks</h2>").nth(1).expect("there are checks");
         assert!(checks.find("class=\"fail\"") < checks.find("class=\"pass\""));
-    }
-
-    #[test]
-    fn thousands_stand_apart() {
-        assert_eq!(
-            [0, 999, 1_000, 1_234_567].map(grouped),
-            ["0", "999", "1,000", "1,234,567"]
-        );
     }
 }

@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use super::{Fault, begin, counts, end, escaped, faults_of, grouped, row};
+use indicatif::HumanCount;
+
+use super::{Fault, begin, counts, end, escaped, faults_of, row};
 use crate::scenario::Scenario;
 use crate::shrink::Shrunk;
 use crate::swarm::draw;
@@ -59,10 +61,10 @@ fn totals(page: &mut String, summary: &Summary) {
             ),
         ),
         ("virtual time", format!("{:.2} hours", summary.virtual_hours)),
-        ("transactions", format!("{} took effect", grouped(summary.committed))),
+        ("transactions", format!("{} took effect", HumanCount(summary.committed))),
         (
             "epochs",
-            format!("{} begun after the first", grouped(summary.epoch_changes)),
+            format!("{} begun after the first", HumanCount(summary.epoch_changes)),
         ),
         (
             "recovery",

@@ -169,9 +169,10 @@ fn a_failed_check_exits_with_1_and_says_how_to_replay_it() {
     let ended = simulator(&["run", &scenario, "--seed", "9", "--set", "faults.loss=1"]);
     assert_eq!(ended.status, 1, "{}", ended.error);
     assert!(ended.error.contains("settled failed: not-settled: "), "{}", ended.error);
-    let replay = format!("plimsoll-sim run {scenario} --seed 9 --set faults.loss=1");
+    let replay = format!("plimsoll-sim run {scenario} --seed 9 --set 'faults.loss=1'");
     assert_eq!(ended.error.lines().last().map(str::trim), Some(&replay[..]));
-    let words: Vec<&str> = replay.split(' ').skip(1).collect();
+    let words = shlex::split(&replay).unwrap();
+    let words: Vec<&str> = words.iter().skip(1).map(String::as_str).collect();
     let again = simulator(&words);
     assert_eq!((again.status, again.error), (1, ended.error));
 }

@@ -206,34 +206,22 @@ const THUNKS: &str = "plimsoll:thunks:";
 
 /// Returns the URIs that name a scope in a certificate.
 pub(super) fn limits(scope: &Scope) -> Vec<String> {
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    let keys = scope.keys.iter().map(|key| format!("{KEYS}{}", hex(key.as_bytes())));
-    let thunks = scope
-        .thunks
+    let keys = scope
+        .keys
         .iter()
-        .map(|name| format!("{THUNKS}{}", hex(name.as_bytes())));
+        .map(|key| format!("{KEYS}{}", hex::encode(key.as_bytes())));
+    let thunks = scope.thunks.iter().map(|name| format!("{THUNKS}{}", hex::encode(name)));
     keys.chain(thunks).collect()
 }
 
 /// Adds the limit that a URI names to a scope.
 fn read_limit(mut scope: Scope, uri: &str) -> Result<Scope, String> {
     let unknown = || format!("it has the scope {uri:?}, which this version does not support");
-    let bytes = |digits: &str| {
-        let pairs = digits.as_bytes().chunks(2);
-        let byte = |pair: &[u8]| match pair {
-            [high, low] => {
-                let digit = |byte: u8| char::from(byte).to_digit(16).map(|digit| digit as u8);
-                Some(digit(*high)? << 4 | digit(*low)?)
-            }
-            _ => None,
-        };
-        pairs.map(byte).collect::<Option<Vec<u8>>>()
-    };
     if let Some(digits) = uri.strip_prefix(KEYS) {
-        scope.keys.push(Key::new(bytes(digits).ok_or_else(unknown)?));
+        scope.keys.push(Key::new(hex::decode(digits).map_err(|_| unknown())?));
     } else {
         let digits = uri.strip_prefix(THUNKS).ok_or_else(unknown)?;
-        let name = bytes(digits).and_then(|bytes| String::from_utf8(bytes).ok());
+        let name = hex::decode(digits).ok().and_then(|bytes| String::from_utf8(bytes).ok());
         scope.thunks.push(name.ok_or_else(unknown)?);
     }
     Ok(scope)

@@ -54,8 +54,7 @@ fn leading(text: &str) -> Option<(Serial, Vec<&str>)> {
         .unwrap_or(text)
         .split_whitespace()
         .collect();
-    let is_hex = |digits: &str| !digits.is_empty() && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-    let is_pair = |word: &str| word.len() == 2 && is_hex(word);
+    let is_pair = |word: &str| word.len() == 2 && word.bytes().all(|digit| digit.is_ascii_hexdigit());
     let of_number = |digits: &str| format!("{}{digits}", "0".repeat(digits.len() % 2));
     let (digits, count) = match words[..] {
         [] => return None,
@@ -70,11 +69,7 @@ fn leading(text: &str) -> Option<(Serial, Vec<&str>)> {
         [first, ..] if first.split(':').all(is_pair) => (first.replace(':', ""), 1),
         [first, ..] => (first.strip_prefix("0x").map_or_else(|| first.to_owned(), of_number), 1),
     };
-    if !is_hex(&digits) || digits.len() % 2 != 0 {
-        return None;
-    }
-    let byte = |at: usize| u8::from_str_radix(&digits[at..at + 2], 16).ok();
-    let bytes: Vec<u8> = (0..digits.len()).step_by(2).map(byte).collect::<Option<_>>()?;
+    let bytes = hex::decode(digits).ok().filter(|bytes| !bytes.is_empty())?;
     Some((Serial::new(&bytes), words[count..].to_vec()))
 }
 
@@ -84,7 +79,7 @@ fn invalid(text: &str) -> String {
 
 impl fmt::Display for Serial {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(&self.0))
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use rustls_pki_types::{CertificateDer, UnixTime};
+use time::{Date, UtcDateTime};
 use webpki::{EndEntityCert, Error, KeyUsage};
 
 const SECONDS_PER_DAY: u64 = 86_400;
@@ -60,19 +61,10 @@ impl Validity {
 
 /// The day of a moment in UTC, as in `2027-03-17`.
 pub(super) fn day(unix_s: u64) -> String {
-    // Days are counted from the first of March of the year 0, so that the leap day is the last day
-    // of its year.
-    const DAYS_TO_1970: u64 = 719_468;
-    const DAYS_PER_ERA: u64 = 146_097;
-    let days = unix_s / SECONDS_PER_DAY + DAYS_TO_1970;
-    let (era, day_of_era) = (days / DAYS_PER_ERA, days % DAYS_PER_ERA);
-    let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = (month_from_march + 2) % 12 + 1;
-    let year = 400 * era + year_of_era + u64::from(month <= 2);
-    format!("{year:04}-{month:02}-{day:02}")
+    // The last date is in the year 9999, like that of a certificate.
+    let seconds = i64::try_from(unix_s).unwrap_or(i64::MAX);
+    let date = UtcDateTime::from_unix_timestamp(seconds).map_or(Date::MAX, UtcDateTime::date);
+    date.to_string()
 }
 
 #[cfg(test)]
@@ -89,6 +81,7 @@ mod tests {
             (1_798_761_599, "2026-12-31"),
             (1_798_761_600, "2027-01-01"),
             (4_107_542_400, "2100-03-01"),
+            (u64::MAX, "9999-12-31"),
         ] {
             assert_eq!(day(unix_s), expected);
         }

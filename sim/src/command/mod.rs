@@ -150,11 +150,8 @@ pub(crate) fn command(name: &str, scenario: &str, seeds: &str, settings: &[Strin
 
 /// Quotes a word for a shell.
 fn quoted(word: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./=+:,".contains(letter);
-    match !word.is_empty() && word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
+    let quoted = shlex::Quoter::new().allow_nul(true).quote(word);
+    quoted.expect("only a zero byte can be refused").into_owned()
 }
 
 #[cfg(test)]
@@ -166,7 +163,7 @@ mod tests {
         let settings = ["faults.loss=0.2".to_owned(), "world.delays=\"aws\"".to_owned()];
         assert_eq!(
             replay("a b.toml", 7, &settings),
-            "plimsoll-sim run 'a b.toml' --seed 7 --set faults.loss=0.2 --set 'world.delays=\"aws\"'"
+            "plimsoll-sim run 'a b.toml' --seed 7 --set 'faults.loss=0.2' --set 'world.delays=\"aws\"'"
         );
     }
 }

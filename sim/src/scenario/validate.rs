@@ -635,25 +635,9 @@ fn unknown_region<'a>(region: &str, place: &str, known: impl Iterator<Item = &'a
     let mut known: Vec<&str> = known.collect();
     let is_long = known.len() > ALL_UP_TO;
     if is_long {
-        known.sort_by_key(|name| distance(region, name));
+        known.sort_by_key(|name| strsim::levenshtein(region, name));
         known.truncate(NEAREST);
     }
     let said = if is_long { "the nearest names are" } else { "it has" };
     format!("{region} is not in {place}: {said} {}", known.join(", "))
-}
-
-/// How many letters must be changed, added or removed to turn one word into the other.
-fn distance(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (place, letter) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = place + 1;
-        for (column, other) in b.iter().enumerate() {
-            let changed = diagonal + usize::from(letter != *other);
-            diagonal = row[column + 1];
-            row[column + 1] = changed.min(row[column] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
 }

@@ -1,7 +1,7 @@
 //! Byte strings in formats that people read, such as JSON. A string that is UTF-8 is written as
 //! text, another one as hexadecimal digits, as in `{"hex": "00ff"}`.
 
-use std::fmt::{self, Write};
+use std::fmt;
 
 use serde::de::{Error, MapAccess, Visitor};
 use serde::ser::{SerializeMap, Serializer};
@@ -14,20 +14,13 @@ const HEX: &str = "hex";
 impl Value {
     /// The bytes in hexadecimal, two digits for each.
     pub fn hex(&self) -> String {
-        self.as_bytes().iter().fold(String::new(), |mut digits, byte| {
-            write!(digits, "{byte:02x}").expect("a string takes everything");
-            digits
-        })
+        hex::encode(self.as_bytes())
     }
 
     /// The value whose bytes these digits are. Returns `None` if there is any other character, or
     /// half a byte.
     pub fn from_hex(digits: &str) -> Option<Self> {
-        let (pairs, rest) = digits.as_bytes().as_chunks::<2>();
-        let digit = |byte: u8| char::from(byte).to_digit(16);
-        let byte = |[high, low]: &[u8; 2]| u8::try_from(digit(*high)? * 16 + digit(*low)?).ok();
-        let bytes: Vec<u8> = pairs.iter().map(byte).collect::<Option<_>>()?;
-        rest.is_empty().then(|| Self::new(bytes))
+        hex::decode(digits).ok().map(Self::new)
     }
 }
 

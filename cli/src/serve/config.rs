@@ -18,7 +18,6 @@ use serde::{Deserialize, Deserializer};
 use super::keys::KEYS;
 use super::log::{LogFilter, LogForm};
 use super::size::Size;
-use super::span::Span;
 use super::tokens::TokenFile;
 use crate::ask::access::{Place, node_number, socket};
 use crate::command::Failure;
@@ -58,17 +57,17 @@ pub(crate) struct Flags {
     profile: Option<ProfileName>,
     /// Interval between a busy node's messages to each peer, such as 2ms. Default: from the profile
     #[arg(long, value_name = "TIME", env = "PLIMSOLL_TICK", hide_env_values = true)]
-    tick: Option<Span>,
+    tick: Option<humantime::Duration>,
     /// Interval between an idle node's messages to each peer. Default: 100ms
     #[arg(long, value_name = "TIME", env = "PLIMSOLL_IDLE_TICK", hide_env_values = true)]
-    idle_tick: Option<Span>,
+    idle_tick: Option<humantime::Duration>,
     /// Failure detection timeout: how long a node may be silent before the others continue without
     /// it. Default: from the profile
     #[arg(long, value_name = "TIME", env = "PLIMSOLL_SUSPECT_AFTER", hide_env_values = true)]
-    suspect_after: Option<Span>,
+    suspect_after: Option<humantime::Duration>,
     /// Maximum clock offset between healthy machines; must be the same on all nodes. Default: 500ms
     #[arg(long, value_name = "TIME", env = "PLIMSOLL_CLOCK_OFFSET_MAX", hide_env_values = true)]
-    clock_offset_max: Option<Span>,
+    clock_offset_max: Option<humantime::Duration>,
     /// Timeout for calls within this process, in milliseconds. Default: 10000
     #[arg(long, value_name = "MS", env = "PLIMSOLL_DEADLINE_MS", hide_env_values = true)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
@@ -123,10 +122,10 @@ struct File {
     peers: Option<BTreeMap<Number, Parsed<Address>>>,
     members: Option<Vec<Number>>,
     profile: Option<ProfileName>,
-    tick: Option<Parsed<Span>>,
-    idle_tick: Option<Parsed<Span>>,
-    suspect_after: Option<Parsed<Span>>,
-    clock_offset_max: Option<Parsed<Span>>,
+    tick: Option<Parsed<humantime::Duration>>,
+    idle_tick: Option<Parsed<humantime::Duration>>,
+    suspect_after: Option<Parsed<humantime::Duration>>,
+    clock_offset_max: Option<Parsed<humantime::Duration>>,
     deadline_ms: Option<std::num::NonZeroU64>,
     memory: Option<Parsed<Size>>,
     cache_mb: Option<u32>,
@@ -199,10 +198,10 @@ pub(crate) struct Settings {
     peers: BTreeMap<u32, Address>,
     members: Vec<u32>,
     profile: ProfileName,
-    tick: Option<Span>,
-    idle_tick: Option<Span>,
-    suspect_after: Option<Span>,
-    clock_offset_max: Option<Span>,
+    tick: Option<humantime::Duration>,
+    idle_tick: Option<humantime::Duration>,
+    suspect_after: Option<humantime::Duration>,
+    clock_offset_max: Option<humantime::Duration>,
     deadline_ms: u64,
     memory: Option<Size>,
     cache_mb: Option<u32>,
@@ -268,7 +267,7 @@ impl Settings {
     pub(crate) fn new(flags: Flags, path: Option<&Path>) -> Result<Self, Failure> {
         let file = path.map(read).transpose()?.unwrap_or_default();
         let of_file = |peers: BTreeMap<Number, Parsed<Address>>| peers.into_iter().map(|(n, at)| (n.0, at.0)).collect();
-        let span = |flag: Option<Span>, key: Option<Parsed<Span>>| flag.or(key.map(|span| span.0));
+        let span = |flag: Option<humantime::Duration>, key: Option<Parsed<_>>| flag.or(key.map(|span| span.0));
         let numbers = |members: Vec<Number>| members.into_iter().map(|member| member.0).collect();
         let origins = |origins: Vec<Parsed<Origin>>| origins.into_iter().map(|origin| origin.0).collect();
         let of_flags = |peers: Vec<Place>| peers.into_iter().map(|peer| (peer.number, peer.address)).collect();
@@ -325,7 +324,7 @@ impl Settings {
     /// The value of a key in TOML; `None` if there is none.
     fn value(&self, key: &str) -> Option<String> {
         let string = |text: String| toml::Value::String(text).to_string();
-        let span = |span: Option<Span>| span.map(|span| string(span.to_string()));
+        let span = |span: Option<humantime::Duration>| span.map(|span| string(span.to_string()));
         // A path on the command line is relative to the current folder, and one in a file to the
         // folder of the file.
         let path = |path: &Option<PathBuf>| {
@@ -379,7 +378,7 @@ impl Settings {
             ProfileName::Lan => Profile::lan(),
             ProfileName::Wan => Profile::wan(),
         };
-        let or = |span: Option<Span>, base| span.map_or(base, |span| span.0);
+        let or = |span: Option<humantime::Duration>, base| span.map_or(base, Duration::from);
         let constants = Profile {
             active_tick: or(self.tick, base.active_tick),
             idle_tick: or(self.idle_tick, base.idle_tick),
@@ -510,7 +509,9 @@ mod tests {
             ("http_origins = ['*']", "line 1", "is not an origin"),
             ("deadline_ms = 0", "line 1", "nonzero"),
             ("tick = 5", "line 1", "expected a string"),
-            ("\ntick = \"5\"", "line 2", "an integer and a unit"),
+            ("\ntick = \"5\"", "line 2", "time unit needed"),
+            ("tick = \"5parsec\"", "line 1", "unknown time unit \"parsec\""),
+            ("tick = \"99999999999999999999s\"", "line 1", "too large"),
         ] {
             let told = settings(text, Flags::default()).unwrap_err();
             assert!(told.contains(line) && told.contains(what), "{text}: {told}");
@@ -557,6 +558,15 @@ mod tests {
             complete("tick = '2ms'\nclock_offset_max = '100ms'").unwrap().profile,
             changed
         );
+        for (text, us) in [
+            ("1500us", 1_500),
+            ("5ms", 5_000),
+            ("1.5s", 1_500_000),
+            ("2min", 120_000_000),
+        ] {
+            let profile = complete(&format!("clock_offset_max = '{text}'")).unwrap().profile;
+            assert_eq!(profile.clock_offset_max, Duration::from_micros(us), "{text}");
+        }
         let told = complete("tick = '0ms'").unwrap_err().to_string();
         assert!(told.contains("the tick is") && told.contains("see `tick`"), "{told}");
     }

@@ -6,7 +6,6 @@ mod keys;
 pub(crate) mod log;
 mod reload;
 mod size;
-mod span;
 mod tended;
 mod tokens;
 

@@ -20,18 +20,9 @@ impl FromStr for Size {
 
     /// Every unit is binary, as for containers. A number alone counts bytes.
     fn from_str(text: &str) -> Result<Self, String> {
-        let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
-        let shift = match unit.trim().to_lowercase().trim_end_matches('b').trim_end_matches('i') {
-            "" => Some(0),
-            "k" => Some(10),
-            "m" => Some(20),
-            "g" => Some(30),
-            "t" => Some(40),
-            _ => None,
-        };
-        let number = number.trim().parse::<f64>().ok().zip(shift);
-        let bytes = number.map(|(number, shift)| (number * f64::from(shift).exp2()) as usize);
-        match bytes.ok_or("expected a size such as 512MiB or 4GiB")? {
+        let bytes = parse_size::Config::new().with_binary().parse_size(text);
+        let bytes = bytes.map_err(|error| format!("expected a size such as 512MiB or 4GiB ({error})"))?;
+        match usize::try_from(bytes).unwrap_or(usize::MAX) {
             bytes @ MEMORY_BYTES_MIN.. => Ok(Self(bytes >> 20)),
             _ => Err(format!("a node needs at least {}MiB", MEMORY_BYTES_MIN >> 20)),
         }
@@ -50,11 +41,28 @@ mod tests {
 
     #[test]
     fn sizes_are_read_as_people_and_containers_write_them() {
-        for text in ["1536MiB", "1536 MB", "1536m", "1.5Gi", "1610612736"] {
+        for text in [
+            "1536MiB",
+            "1536 MB",
+            "1536m",
+            "1.5Gi",
+            "1.5GiB",
+            "1572864k",
+            "1610612736",
+        ] {
             assert_eq!(text.parse(), Ok(Size(1_536)), "{text}");
         }
-        for text in ["", "256", "64MiB", "-1G", "1 parsec", "GiB"] {
-            assert!(text.parse::<Size>().is_err(), "{text}");
+        for (text, cause) in [
+            ("", "such as 512MiB"),
+            ("-1G", "such as 512MiB"),
+            ("1 parsec", "such as 512MiB"),
+            ("GiB", "such as 512MiB"),
+            ("99999999TiB", "too large"),
+            ("256", "at least 128MiB"),
+            ("64MiB", "at least 128MiB"),
+        ] {
+            let error = text.parse::<Size>().unwrap_err();
+            assert!(error.contains(cause), "{text}: {error}");
         }
     }
 }

@@ -14,9 +14,9 @@ use std::io::{self, BufWriter};
 use std::path::Path;
 
 pub(crate) use edn::steps_in_edn;
-pub use json::ReadHistoryError;
 use plimsoll::id::TransactionId;
 use plimsoll::time::Timestamp;
+use serde::{Deserialize, Serialize};
 
 /// One step of a transaction as the client sees it. A read has no value at the invocation, and at
 /// `Ok` the value that was read.
@@ -67,7 +67,8 @@ pub enum MicroOperation {
 }
 
 /// The kind of an entry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Phase {
     /// The request is about to be sent.
     Invoke,
@@ -120,12 +121,6 @@ impl Phase {
             Self::Fail => "fail",
             Self::Info => "info",
         }
-    }
-
-    fn from_name(name: &str) -> Option<Self> {
-        [Self::Invoke, Self::Ok, Self::Fail, Self::Info]
-            .into_iter()
-            .find(|phase| phase.name() == name)
     }
 }
 

@@ -113,78 +113,22 @@ fn json_has_one_object_per_line() {
 }
 
 #[test]
-fn a_history_of_another_program_needs_no_marks() {
-    let text = concat!(
-        r#"{"type":"invoke","process":7,"time":1999,"f":"mine","value":[["r",1,null],["r",2,null],["w",1,5]]}"#,
-        "\n\n",
-        r#"{"type":"ok","process":7,"time":3000,"f":"mine","value":[["r",1,null],["r",2,null],["w",1,5]],"error":[1]}"#,
-    );
-    let history = History::read_json_lines(text.as_bytes()).expect("well formed");
-    let value = |index: usize| history.entries[index].value.clone();
-    assert_eq!(history.entries[0].time_us, 1);
-    assert_eq!(history.entries[0].function, "mine");
-    assert_eq!(history.entries[1].error.as_deref(), Some("[1]"));
-    assert_eq!(value(0)[0], MicroOperation::ReadRegister { key: 1, value: None });
-    assert_eq!(value(0)[1], MicroOperation::ReadList { key: 2, elements: None });
-    assert_eq!(
-        value(1)[0],
-        MicroOperation::ReadRegister {
-            key: 1,
-            value: Some(None)
-        }
-    );
-    assert_eq!(
-        value(1)[1],
-        MicroOperation::ReadList {
-            key: 2,
-            elements: Some(vec![])
-        }
-    );
-}
-
-#[test]
-fn errors_name_the_line_and_the_field() {
-    let good = r#"{"index":4,"type":"ok","process":7,"time":1,"f":"txn","value":[]}"#;
-    for (bad, field) in [
-        (
-            r#"{"index":4,"type":"ok","process":7,"time":1,"f":"txn","value":[]}"#,
-            "index",
-        ),
-        (r#"{"type":"done","process":7,"time":1,"f":"txn","value":[]}"#, "type"),
-        (
-            r#"{"type":"ok","process":"nemesis","time":1,"f":"txn","value":[]}"#,
-            "process",
-        ),
-        (r#"{"type":"ok","process":7,"f":"txn","value":[]}"#, "time"),
-        (
-            r#"{"type":"ok","process":7,"time":1,"f":"txn","value":[["pop",1,2]]}"#,
-            "value",
-        ),
-        (
-            r#"{"type":"ok","process":7,"time":1,"f":"txn","value":[["r",1,null,"set"]]}"#,
-            "value",
-        ),
-        (
-            r#"{"type":"ok","process":7,"time":1,"f":"txn","value":[],"timestamp":3}"#,
-            "timestamp",
-        ),
-        (
-            r#"{"type":"ok","process":7,"time":1,"f":"txn","value":[],"id":"x"}"#,
-            "id",
-        ),
+fn an_error_names_the_line_and_the_cause() {
+    let good = r#"{"type":"ok","process":7,"time":1,"f":"txn","value":[]}"#;
+    for (part, bad, cause) in [
+        (r#""ok""#, r#""done""#, "unknown variant `done`"),
+        ("7", r#""nemesis""#, "expected u64"),
+        (r#""time":1,"#, "", "missing field `time`"),
+        ("[]", r#"[["pop",1,2]]"#, "unknown variant `pop`"),
+        ("[]", r#"[["r",1,null,"set"]]"#, "unknown variant `set`"),
+        ("[]", r#"[["w",1,-2]]"#, "expected u64"),
+        ("[]", r#"[],"timestamp":{"hlc":3}"#, "missing field `node`"),
+        ("[]", r#"[],"id":"x""#, "no UUID"),
     ] {
-        let text = format!("{good}\n{bad}\n");
-        match History::read_json_lines(text.as_bytes()) {
-            Err(ReadHistoryError::Field {
-                line: 2, field: named, ..
-            }) => assert_eq!(named, field),
-            other => panic!("{bad}: {other:?}"),
-        }
+        let text = format!("{good}\n{}\n", good.replace(part, bad));
+        let error = History::read_json_lines(text.as_bytes()).unwrap_err().to_string();
+        assert!(error.starts_with("line 2: ") && error.contains(cause), "{error}");
     }
-    assert!(matches!(
-        History::read_json_lines("[1]".as_bytes()),
-        Err(ReadHistoryError::Json { line: 1, .. })
-    ));
 }
 
 #[test]

@@ -14,7 +14,6 @@ use plimsoll_workload::{Work, Workload, WorkloadConfig, WorkloadKind};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::Cluster;
 use crate::trouble::Trouble;
 
 /// How long a client waits for an answer.
@@ -35,62 +34,45 @@ pub(crate) struct Called {
 /// Clients at work. They stop when this is dropped.
 pub(crate) struct Callers {
     is_over: Arc<AtomicBool>,
-    /// The calls of each client, with its seat.
-    clients: JoinSet<(usize, Vec<Called>)>,
-    seats: usize,
+    /// The calls of each client.
+    clients: JoinSet<Vec<Called>>,
 }
 
 impl Callers {
-    /// Starts so many clients for each seat, which wait for `think` between an answer and the next
-    /// call.
-    ///
-    /// # Errors
-    ///
-    /// A client has no handle on the cluster.
-    pub(crate) async fn start(cluster: &Cluster, each: usize, think: Duration) -> Result<Self, Trouble> {
-        let mut handles = Vec::new();
-        for seat in (0..cluster.seats() * each).map(|number| number % cluster.seats()) {
-            handles.push((seat, cluster.handle("client", seat, DEADLINE).await?));
-        }
-        Self::over(handles, think)
-    }
-
-    /// Starts a client for each handle, which comes with its seat.
-    pub(crate) fn over(handles: Vec<(usize, Plimsoll)>, think: Duration) -> Result<Self, Trouble> {
+    /// Starts a client for each handle, which waits for `think` between an answer and the next call.
+    pub(crate) fn start(handles: impl Iterator<Item = Plimsoll>, think: Duration) -> Result<Self, Trouble> {
         let mut callers = Self {
             is_over: Arc::default(),
             clients: JoinSet::new(),
-            seats: handles.iter().map(|(seat, _)| seat + 1).max().unwrap_or(0),
         };
         let config = WorkloadConfig {
             kind: WorkloadKind::Transfer,
             ..WorkloadConfig::default()
         };
-        for (number, (seat, database)) in handles.into_iter().enumerate() {
+        for (number, database) in handles.enumerate() {
             let workload =
                 plimsoll_workload::build(&config).map_err(|error| Trouble::harness("the workload", error))?;
             let random = Seed(0).stream(&format!("nemesis.callers.{number}"));
             let is_over = Arc::clone(&callers.is_over);
             callers
                 .clients
-                .spawn(async move { (seat, call(&database, workload, random, think, &is_over).await) });
+                .spawn(async move { call(&database, workload, random, think, &is_over).await });
         }
         Ok(callers)
     }
 
-    /// Lets every client end its last call. *Gives* the calls of each client of each seat.
+    /// Lets every client end its last call. Returns the calls of all.
     ///
     /// # Errors
     ///
     /// A client has panicked.
-    pub(crate) async fn end(mut self) -> Result<Vec<Vec<Vec<Called>>>, Trouble> {
+    pub(crate) async fn end(mut self) -> Result<Vec<Called>, Trouble> {
         self.is_over.store(true, Ordering::Relaxed);
-        let mut of_seats = vec![Vec::new(); self.seats];
+        let mut calls = Vec::new();
         while let Some(ended) = self.clients.join_next().await {
-            let (seat, calls) = ended.map_err(|error| Trouble::harness("a client", error))?;
-            of_seats[seat].push(calls);
+            calls.extend(ended.map_err(|error| Trouble::harness("a client", error))?);
         }
-        Ok(of_seats)
+        Ok(calls)
     }
 }
 

@@ -29,9 +29,6 @@ pub(crate) struct Condition {
     pub(crate) delay: Duration,
 }
 
-/// The links of a cluster of three.
-const LINKS_OF_THREE: [(Host, Host); 3] = [(1, 2), (1, 3), (2, 3)];
-
 /// What becomes of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
@@ -117,21 +114,6 @@ impl Links {
             links: Arc::clone(self),
             number,
         }
-    }
-
-    /// Puts the first three machines apart: 1 and 2, 1 and 3, and 2 and 3 by these round trips.
-    pub(crate) fn set_apart(self: &Arc<Self>, round_trips: [Duration; 3]) -> Vec<Imposed> {
-        let apart = |((one, other), round_trip): ((Host, Host), Duration)| {
-            [(one, other), (other, one)].map(|(from, to)| {
-                self.impose(Condition {
-                    from: Some(from),
-                    to: Some(to),
-                    loss: 0.0,
-                    delay: round_trip / 2,
-                })
-            })
-        };
-        LINKS_OF_THREE.into_iter().zip(round_trips).flat_map(apart).collect()
     }
 
     /// Lets clients reach this machine alone, or all machines.

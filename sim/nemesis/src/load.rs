@@ -79,8 +79,7 @@ struct Client {
 }
 
 impl Load {
-    /// Starts so many clients, which take the first `seats` seats in turn. `start` is the time 0 of
-    /// the history.
+    /// Starts so many clients, which take the seats in turn. `start` is the time 0 of the history.
     ///
     /// # Errors
     ///
@@ -89,7 +88,6 @@ impl Load {
         cluster: &Arc<Cluster>,
         config: &WorkloadConfig,
         clients: usize,
-        seats: usize,
         seed: Seed,
         start: Instant,
     ) -> Result<Self, Trouble> {
@@ -111,7 +109,7 @@ impl Load {
             let client = Client {
                 process: load.shared.new_process(),
                 shared: Arc::clone(&load.shared),
-                seat: number % seats,
+                seat: number % cluster.seats(),
                 random: seed.stream(&format!("nemesis.{:?}.{number}", config.kind)),
                 seen: None,
             };

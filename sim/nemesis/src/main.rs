@@ -1,6 +1,5 @@
 //! The command line of the nemesis.
 
-use std::cell::RefCell;
 use std::future::pending;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -8,10 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
-use plimsoll_nemesis::{
-    Bounds, Class, ClockSettings, GapSettings, Kind, LossSettings, Settings, Trouble, clocks, deploys_across, gaps,
-    kills, losses, outages, probes, run_across, summary, trial,
-};
+use plimsoll_nemesis::{Bounds, Class, Settings, Trouble, deploys, kills, outages, probes, run, trial};
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -26,29 +22,6 @@ Exit status:
   0  no promise was broken
   1  one was: the report says which; the folders and logs of the nodes are kept, and their place is printed
   2  the arguments cannot be used, or the run could not be made";
-
-const CLOCK_EXAMPLES: &str = "\
-The clock of the last node is off by 0.2 s, 1 s, an hour, a day and a year, both ways, from its start on or in flight, for 2 s or for good.
-What the other nodes commit is counted from the third second on, for 3 s. The first trials are of the right clock: they show the noise of the machine.
-
-Examples:
-  plimsoll-nemesis clocks
-  plimsoll-nemesis clocks --nodes 5 --share 0.8";
-
-const LOSS_EXAMPLES: &str = "\
-Three nodes, whose links lose a share of their packets after the other. What clients wait for a commit is counted from the third second of each on.
-
-Examples:
-  plimsoll-nemesis losses -- --profile wan
-  plimsoll-nemesis losses --rtt 0,0,0 --loss 0,5 --seconds 20";
-
-const GAP_EXAMPLES: &str = "\
-Three nodes, one of which is harmed while clients work at each. Printed for each trial: the longest time without an answer for the clients of the other nodes and
-for its own, together and for the one that waited longest; what the others commit from the third second on; how many epochs were ended.
-
-Examples:
-  plimsoll-nemesis gaps --kinds kill,stop --trials 20
-  plimsoll-nemesis gaps --kinds kill,stop --trials 20 --rtt 40,80,120 -- --profile wan";
 
 const FAILED: u8 = 1;
 const NOT_RUN: u8 = 2;
@@ -66,16 +39,6 @@ enum Command {
     /// Start a cluster, harm it, and judge what its clients saw.
     #[command(after_help = EXAMPLES)]
     Run(RunArguments),
-    /// Set the clock of one node wrong in every way, and see what the others keep of their
-    /// throughput.
-    #[command(after_help = CLOCK_EXAMPLES)]
-    Clocks(ClockArguments),
-    /// Let the links between the nodes lose packets, and see what a commit takes.
-    #[command(after_help = LOSS_EXAMPLES)]
-    Losses(LossArguments),
-    /// Kill, stop or slow down one node after the other, and see how long clients wait.
-    #[command(after_help = GAP_EXAMPLES)]
-    Gaps(GapArguments),
     /// Harm all nodes alike, lose a majority and recover, and judge what the clients saw.
     Outages {
         /// The binary of the product. Default: `plimsoll` beside this program.
@@ -131,69 +94,6 @@ struct MeasureArguments {
 }
 
 #[derive(Args)]
-struct GapArguments {
-    /// The round trips between nodes 1 and 2, 1 and 3, and 2 and 3, in milliseconds.
-    #[arg(long, value_name = "MS,MS,MS", value_delimiter = ',', default_value = "0,0,0")]
-    rtt: Vec<u32>,
-    /// How many trials to make of each kind.
-    #[arg(long, value_name = "N", default_value = "3", value_parser = clap::value_parser!(u16).range(1..=10_000))]
-    trials: u16,
-    /// How the node is harmed, one kind after the other. Default: all.
-    #[arg(long, value_name = "KIND,..", value_delimiter = ',')]
-    kinds: Vec<Kind>,
-    /// How many clients each node has.
-    #[arg(long, value_name = "C", default_value = "4", value_parser = clap::value_parser!(u16).range(1..=1_000))]
-    clients: u16,
-    /// The binary of the product. Default: `plimsoll` beside this program.
-    #[arg(long, value_name = "FILE", env = "PLIMSOLL_BINARY")]
-    program: Option<PathBuf>,
-    /// Keep the nodes' data directories and logs.
-    #[arg(long)]
-    keep: bool,
-    /// Further arguments of `plimsoll serve`, for every node.
-    #[arg(last = true, value_name = "ARGUMENTS")]
-    serve: Vec<String>,
-}
-
-#[derive(Args)]
-struct LossArguments {
-    /// The round trips between nodes 1 and 2, 1 and 3, and 2 and 3, in milliseconds.
-    #[arg(long, value_name = "MS,MS,MS", value_delimiter = ',', default_value = "40,80,120")]
-    rtt: Vec<u32>,
-    /// The shares of the packets that are lost, in percent, one after the other.
-    #[arg(long, value_name = "PERCENT,..", value_delimiter = ',', default_value = "0,1,5", value_parser = percent)]
-    loss: Vec<f64>,
-    /// How long commits are counted at each share.
-    #[arg(long, value_name = "T", default_value = "10", value_parser = clap::value_parser!(u64).range(1..=3_600))]
-    seconds: u64,
-    /// How many clients each node has.
-    #[arg(long, value_name = "C", default_value = "2", value_parser = clap::value_parser!(u16).range(1..=1_000))]
-    clients: u16,
-    /// The binary of the product. Default: `plimsoll` beside this program.
-    #[arg(long, value_name = "FILE", env = "PLIMSOLL_BINARY")]
-    program: Option<PathBuf>,
-    /// Further arguments of `plimsoll serve`, for every node.
-    #[arg(last = true, value_name = "ARGUMENTS")]
-    serve: Vec<String>,
-}
-
-#[derive(Args)]
-struct ClockArguments {
-    /// How many nodes the cluster has, 3 or 5.
-    #[arg(long, value_name = "N", default_value = "3", value_parser = nodes)]
-    nodes: u32,
-    /// How many clients there are.
-    #[arg(long, value_name = "C", default_value = "8", value_parser = clap::value_parser!(u16).range(1..=1_000))]
-    clients: u16,
-    /// The least share of their throughput that the others must keep, 0 to 1.
-    #[arg(long, value_name = "SHARE", default_value = "0.9")]
-    share: f64,
-    /// The binary of the product. Default: `plimsoll` beside this program.
-    #[arg(long, value_name = "FILE", env = "PLIMSOLL_BINARY")]
-    program: Option<PathBuf>,
-}
-
-#[derive(Args)]
 struct RunArguments {
     /// What the plan of faults is drawn from. Default: drawn at random, and printed.
     #[arg(long, value_name = "S")]
@@ -235,13 +135,6 @@ struct RunArguments {
     serve: Vec<String>,
 }
 
-fn percent(text: &str) -> Result<f64, String> {
-    match text.parse() {
-        Ok(percent) if (0.0..=100.0).contains(&percent) => Ok(percent),
-        _ => Err("a share of loss lies between 0 and 100".to_owned()),
-    }
-}
-
 fn nodes(text: &str) -> Result<u32, String> {
     match text.parse() {
         Ok(nodes @ (3 | 5)) => Ok(nodes),
@@ -254,9 +147,6 @@ async fn main() -> ExitCode {
     let made = async {
         match Arguments::parse().command {
             Command::Run(arguments) => run_all(&arguments).await,
-            Command::Clocks(arguments) => run_clocks(&arguments).await,
-            Command::Losses(arguments) => run_losses(arguments).await,
-            Command::Gaps(arguments) => run_gaps(arguments).await,
             Command::Outages { program } => {
                 let (program, tell) = (product(program.as_deref())?, |what: &str| println!("outlived: {what}"));
                 run_script(async |folder| outages(&program, folder, tell).await).await
@@ -338,29 +228,6 @@ fn folder() -> Result<TempDir, String> {
     folder.map_err(|error| format!("no temporary folder: {error}"))
 }
 
-/// Makes the trials of wrong clocks. Returns whether the others have kept what they must.
-///
-/// # Errors
-///
-/// Why they could not be made.
-async fn run_clocks(arguments: &ClockArguments) -> Result<bool, String> {
-    let folder = folder()?;
-    let settings = ClockSettings {
-        program: product(arguments.program.as_deref())?,
-        folder: folder.path().to_owned(),
-        nodes: arguments.nodes,
-        clients: usize::from(arguments.clients),
-        share: arguments.share,
-    };
-    match clocks(&settings, |kept| println!("{kept}")).await {
-        Ok(()) => {
-            println!("passed");
-            Ok(true)
-        }
-        Err(trouble) => judged(trouble, folder),
-    }
-}
-
 /// Causes a fixed series of faults. Returns whether the cluster has outlived them.
 ///
 /// # Errors
@@ -393,66 +260,7 @@ async fn run_deploys(arguments: &DeployArguments) -> Result<bool, String> {
     let seed = arguments.seed.unwrap_or_else(any_seed);
     let (trips, apart) = (round_trips(&arguments.rtt)?, rtt_flag(&arguments.rtt));
     println!("plimsoll-nemesis deploys --seed {seed} --rollouts {rollouts} --nodes {count} --groups {groups}{apart}");
-    run_script(async |folder| deploys_across((&program, folder), seed, (count, groups), rollouts, trips).await).await
-}
-
-/// Makes the trials of lossy links. Returns `true`, as they judge nothing.
-///
-/// # Errors
-///
-/// Why they could not be made.
-async fn run_losses(arguments: LossArguments) -> Result<bool, String> {
-    let folder = folder()?;
-    let settings = LossSettings {
-        program: product(arguments.program.as_deref())?,
-        folder: folder.path().to_owned(),
-        round_trips: round_trips(&arguments.rtt)?,
-        losses: arguments.loss.iter().map(|percent| percent / 1e2).collect(),
-        lasts: Duration::from_secs(arguments.seconds),
-        clients: usize::from(arguments.clients),
-        serve: arguments.serve,
-    };
-    match losses(&settings, |waited| println!("{waited}")).await {
-        Ok(()) => Ok(true),
-        Err(trouble) => judged(trouble, folder),
-    }
-}
-
-/// Makes the trials of harmed nodes. Returns `true`, as they judge nothing.
-///
-/// # Errors
-///
-/// Why they could not be made.
-async fn run_gaps(arguments: GapArguments) -> Result<bool, String> {
-    let folder = folder()?;
-    let settings = GapSettings {
-        program: product(arguments.program.as_deref())?,
-        folder: folder.path().to_owned(),
-        round_trips: round_trips(&arguments.rtt)?,
-        kinds: match arguments.kinds.is_empty() {
-            true => Kind::all(),
-            false => arguments.kinds,
-        },
-        trials: usize::from(arguments.trials),
-        clients: usize::from(arguments.clients),
-        serve: arguments.serve,
-    };
-    let costs = RefCell::new(Vec::new());
-    let made = gaps(&settings, |cost| {
-        println!("{cost}");
-        costs.borrow_mut().push(cost.clone());
-    });
-    let made = made.await;
-    print!("{}", summary(&costs.borrow()));
-    match made {
-        Ok(()) => {
-            if arguments.keep {
-                keep(folder);
-            }
-            Ok(true)
-        }
-        Err(trouble) => judged(trouble, folder),
-    }
+    run_script(async |folder| deploys((&program, folder), seed, (count, groups), rollouts, trips).await).await
 }
 
 /// Measures, and prints the result. Returns `true`, as it judges nothing.
@@ -548,7 +356,7 @@ async fn run_one(arguments: &RunArguments, program: &Path, seed: u64) -> Result<
             ..Bounds::default()
         },
     };
-    match run_across(&settings, groups, round_trips(&arguments.rtt)?).await {
+    match run(&settings, groups, round_trips(&arguments.rtt)?).await {
         Ok(report) => {
             print!("{report}");
             if arguments.keep || !report.is_passed() {
@@ -580,11 +388,11 @@ mod tests {
         let given = |command| {
             let arguments = Arguments::try_parse_from(["plimsoll-nemesis", command, "--rtt", "1,2,3"]);
             match arguments.expect("the help says so").command {
-                Command::Losses(LossArguments { rtt, .. }) | Command::Gaps(GapArguments { rtt, .. }) => rtt,
+                Command::Run(RunArguments { rtt, .. }) | Command::Deploys(DeployArguments { rtt, .. }) => rtt,
                 _ => unreachable!("no other command has them"),
             }
         };
-        assert_eq!((given("losses"), given("gaps")), (vec![1, 2, 3], vec![1, 2, 3]));
+        assert_eq!((given("run"), given("deploys")), (vec![1, 2, 3], vec![1, 2, 3]));
         assert!(round_trips(&[1, 2]).is_err());
     }
 }

@@ -56,17 +56,6 @@ impl Observer {
         }
     }
 
-    /// The newest epoch that a node is in.
-    ///
-    /// # Errors
-    ///
-    /// None answers.
-    pub(crate) async fn epoch(&self) -> Result<u64, Trouble> {
-        let found = self.database.replicas().await;
-        let newest = found.iter().map(|status| status.epoch.number()).max();
-        newest.ok_or_else(|| Trouble::Violation("no node says how it stands".to_owned()))
-    }
-
     /// Waits until all members issue timestamps: a removed one rests before it does again.
     ///
     /// # Errors

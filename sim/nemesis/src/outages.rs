@@ -60,7 +60,7 @@ pub async fn outages(program: &Path, folder: &Path, tell: impl Fn(&str)) -> Resu
         ..WorkloadConfig::default()
     };
     let (start, observer) = (Instant::now(), Observer::new(&cluster).await?);
-    let load = Load::start(&cluster, &config, 3, cluster.seats(), seed, start)?;
+    let load = Load::start(&cluster, &config, 3, seed, start)?;
     let mut all = Outages {
         cluster,
         observer,

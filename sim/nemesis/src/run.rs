@@ -68,31 +68,14 @@ pub struct Report {
     pub lasted: Duration,
 }
 
-/// Makes a run.
+/// Makes a run on a cluster with so many groups. If there are several, each has three members. The
+/// machines are dealt to three regions, which have these round trips between them.
 ///
 /// # Errors
 ///
 /// [`Trouble::Harness`] where it could not be made, or not to its end. What the product did wrong
 /// is in the report, but for a cluster that does not even begin.
-pub async fn run(settings: &Settings) -> Result<Report, Trouble> {
-    run_with_groups(settings, 1).await
-}
-
-/// The same on a cluster with so many groups. If there are several, each has three members.
-///
-/// # Errors
-///
-/// As for [`run`].
-pub async fn run_with_groups(settings: &Settings, groups: u32) -> Result<Report, Trouble> {
-    run_across(settings, groups, Default::default()).await
-}
-
-/// The same with the machines dealt to three regions, which have these round trips between them.
-///
-/// # Errors
-///
-/// As for [`run`].
-pub async fn run_across(settings: &Settings, groups: u32, round_trips: [Duration; 3]) -> Result<Report, Trouble> {
+pub async fn run(settings: &Settings, groups: u32, round_trips: [Duration; 3]) -> Result<Report, Trouble> {
     let outline = Outline {
         groups,
         seed: settings.seed,
@@ -133,14 +116,7 @@ pub async fn run_across(settings: &Settings, groups: u32, round_trips: [Duration
     });
     let mut loads = Vec::new();
     for config in &configs {
-        loads.push(Load::start(
-            &cluster,
-            config,
-            settings.clients,
-            cluster.seats(),
-            seed,
-            start,
-        )?);
+        loads.push(Load::start(&cluster, config, settings.clients, seed, start)?);
     }
     sleep_until(start + CALM).await;
     let storm = Arc::new(Storm {

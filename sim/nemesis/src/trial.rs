@@ -15,12 +15,15 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::callers::{Callers, DEADLINE};
 use crate::cluster::{Cluster, Site};
-use crate::gaps::{Kind, PATIENCE, harm};
+use crate::limp::{Rationed, stutter};
 use crate::links::{Condition, Host, Imposed, Links};
 use crate::observer::Observer;
 use crate::process::Process;
 use crate::trouble::Trouble;
 use crate::usage::Usage;
+
+/// How long a node may need until it is sound, and until it issues timestamps.
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Makes a trial with the binary `program`, in an empty folder.
 ///
@@ -101,23 +104,22 @@ fn conditions(trial: &Trial) -> Vec<Condition> {
 
 async fn measure(trial: &Trial, handles: &[Plimsoll], processes: &mut [Process]) -> Result<Measured, Trouble> {
     let start = Instant::now();
-    let seated = handles.iter().cloned().enumerate().cycle();
-    let seated = seated.take(handles.len() * trial.clients).collect();
-    let callers = Callers::over(seated, Duration::from_millis(trial.think_ms))?;
+    let clients = handles.iter().cycle().take(handles.len() * trial.clients);
+    let callers = Callers::start(clients.cloned(), Duration::from_millis(trial.think_ms))?;
     let late_us = lateness_us(start + Duration::from_millis(trial.warm_up_ms)).await;
     let before = Look::at(&handles[0], processes).await?;
     let from = Instant::now();
     let until = from + Duration::from_millis(trial.measured_ms);
     let used = match trial.harm.zip(processes.last_mut()) {
-        Some((what, process)) => harm(kind_of(what), process, until).await.map(|()| Look::default())?,
+        Some((what, process)) => harm(what, process, until).await.map(|()| Look::default())?,
         None => {
             sleep_until(until).await;
             Look::at(&handles[0], processes).await?.since(&before)
         }
     };
-    let calls = callers.end().await?.into_iter().flatten().flatten();
+    let calls = callers.end().await?;
     let us = |moment: Instant| (moment - start).as_micros() as u64;
-    let commits = calls.filter(|call| call.is_committed);
+    let commits = calls.iter().filter(|call| call.is_committed);
     let commits = commits.map(|call| us(call.began)..us(call.ended));
     Ok(Measured {
         figures: Figures::of(commits, &(us(from)..us(until))),
@@ -130,12 +132,20 @@ async fn measure(trial: &Trial, handles: &[Plimsoll], processes: &mut [Process])
     })
 }
 
-fn kind_of(harm: Harm) -> Kind {
-    match harm {
-        Harm::Kill => Kind::Kill,
-        Harm::Nap => Kind::Nap,
-        Harm::Starve => Kind::Starve,
+/// Does the harm, and returns when it is over.
+async fn harm(what: Harm, process: &mut Process, over: Instant) -> Result<(), Trouble> {
+    let ms = Duration::from_millis;
+    match what {
+        Harm::Kill => process.kill().await?,
+        Harm::Nap => stutter(process, ms(1_000), ms(2_000), over).await,
+        Harm::Starve => match Rationed::new(process, ms(1), ms(20)) {
+            Ok(_rationed) => sleep_until(over).await,
+            // The same without the rights that this takes, as well as the system's clock allows.
+            Err(_) => stutter(process, ms(19), ms(20), over).await,
+        },
     }
+    sleep_until(over).await;
+    Ok(())
 }
 
 /// Sleeps in short pieces until then. Returns how much longer than asked one took, in the mean.

@@ -36,29 +36,14 @@ const TRUST_LAG: Duration = Duration::from_secs(6);
 /// How a broken build of the shop exits.
 const POISONED: i32 = 70;
 
-/// Carries out the rollouts of a seed, and tells each step on standard error.
+/// Carries out the rollouts of a seed, and tells each step on standard error. The machines are
+/// dealt to three regions, which have these round trips between them.
 ///
 /// # Errors
 ///
 /// [`Trouble::Violation`] if the stored data differs from what clients were told, a replica
 /// diverges, commits pause or a rollout stalls; [`Trouble::Harness`] if the cluster cannot be set up.
 pub async fn deploys(
-    program: &Path,
-    folder: &Path,
-    seed: u64,
-    nodes: u32,
-    groups: u32,
-    rollouts: u16,
-) -> Result<(), Trouble> {
-    deploys_across((program, folder), seed, (nodes, groups), rollouts, Default::default()).await
-}
-
-/// The same with the machines dealt to three regions, which have these round trips between them.
-///
-/// # Errors
-///
-/// As for [`deploys`].
-pub async fn deploys_across(
     (program, folder): (&Path, &Path),
     seed: u64,
     (nodes, groups): (u32, u32),

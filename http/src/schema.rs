@@ -172,18 +172,19 @@ mod tests {
         );
     }
 
+    mod forest {
+        #[derive(serde::Serialize, serde::Deserialize)]
+        pub(super) struct Condition(Vec<Condition>);
+    }
+
     #[test]
     fn different_types_of_one_name_stay_apart() {
-        #[derive(Serialize, Deserialize)]
-        #[serde(rename = "Condition")]
-        struct Tree(Vec<Tree>);
-
-        let (named, gaps) = described::<(Page<u8, Page<u8, bool>>, Condition, Tree)>();
-        let expected = vec!["Condition", "ConditionOutput", "PageOfU8Bool", "PageOfU8PageU8Bool"];
+        let (named, gaps) = described::<(Page<u8, Page<u8, bool>>, Condition, forest::Condition)>();
+        let expected = vec!["Condition", "ForestCondition", "PageOfU8Bool", "PageOfU8PageU8Bool"];
         assert_eq!((names(&named), gaps), (expected, vec![]));
         assert_eq!(
-            named["ConditionOutput"]["items"]["$ref"],
-            "#/components/schemas/ConditionOutput"
+            named["ForestCondition"]["items"]["$ref"],
+            "#/components/schemas/ForestCondition"
         );
     }
 

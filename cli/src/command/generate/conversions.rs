@@ -1,4 +1,4 @@
-//! Where a uniform client converts what a node sends, so that each value has the form of its type.
+//! Where a generated client converts what a node sends, so that each value has the form of its type.
 //!
 //! A node shows a stored UUID as bytes, and a float that is not finite as text in stored data and as
 //! `null` in an output. Those formats are released, so the generated client converts them by a table

@@ -16,8 +16,8 @@ use conversions::Conversions;
 
 const ABOUT: &str = "\
 It describes what this executable has registered, and needs no cluster:
-  shop generate typescript --uniform > api.ts
-  shop generate python --uniform > api.py
+  shop generate typescript > api.ts
+  shop generate python > api.py
 
 Exit status:
   0  the source was printed
@@ -33,10 +33,6 @@ pub(crate) struct GenerateArguments {
     /// Leave the parts whose types are not known unchecked, instead of failing.
     #[arg(long)]
     allow_unknown: bool,
-    /// Make the client return every UUID as text and every float as a number, and name types of one
-    /// name after their modules.
-    #[arg(long)]
-    uniform: bool,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -48,10 +44,7 @@ enum Language {
 pub(crate) fn run(arguments: &GenerateArguments, registry: &Registry) -> Result<Answer, Failure> {
     let of_bench = plimsoll_workload::registry();
     let is_own = |id: &ThunkId| !id.name.starts_with(RESERVED_PREFIX) && !of_bench.contains(id);
-    let interface = match arguments.uniform {
-        true => Interface::uniform(registry, &is_own, &names::RESERVED),
-        false => Interface::of(registry, &is_own, &|_| true, &names::RESERVED),
-    };
+    let interface = Interface::converted(registry, &is_own, &names::RESERVED);
     if interface.thunks.is_empty() && interface.queries.is_empty() && interface.tables.is_empty() {
         return Err(Failure::Failed(
             "this executable has no thunks, queries or tables of its own; run `generate` with the program that \
@@ -65,11 +58,10 @@ pub(crate) fn run(arguments: &GenerateArguments, registry: &Registry) -> Result<
             interface.gaps.join("\n  ")
         )));
     }
-    let remedy = if arguments.uniform { "" } else { ", or give --uniform" };
     for clash in &interface.clashes {
-        say(format_args!("warning: {clash}; rename one of them{remedy}"));
+        say(format_args!("warning: {clash}; rename one of them"));
     }
-    let conversions = arguments.uniform.then(|| Conversions::of(&interface)).flatten();
+    let conversions = Conversions::of(&interface);
     let source = match arguments.language {
         Language::Typescript => typescript::source(&interface, conversions.as_ref()),
         Language::Python => python::source(&interface, conversions.as_ref()),

@@ -69,7 +69,8 @@ pub struct FeedTypes {
 }
 
 impl Interface {
-    /// Describes the chosen functions and tables. No definition gets a `reserved` name.
+    /// Describes the chosen functions and tables as a node sends them, with a stored UUID as bytes.
+    /// No definition gets a `reserved` name.
     pub fn of(
         registry: &Registry,
         has_function: &dyn Fn(&ThunkId) -> bool,
@@ -80,9 +81,9 @@ impl Interface {
     }
 
     /// Describes the chosen functions and all tables, for a client that converts stored UUIDs to
-    /// text. Types of one name are told apart by their modules.
-    pub fn uniform(registry: &Registry, has_function: &dyn Fn(&ThunkId) -> bool, reserved: &[&str]) -> Self {
-        Self::explored(Explorer::uniform(), registry, has_function, &|_| true, reserved)
+    /// text.
+    pub fn converted(registry: &Registry, has_function: &dyn Fn(&ThunkId) -> bool, reserved: &[&str]) -> Self {
+        Self::explored(Explorer::telling_uuids(), registry, has_function, &|_| true, reserved)
     }
 
     fn explored(

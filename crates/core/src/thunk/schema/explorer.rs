@@ -25,22 +25,19 @@ pub struct Explorer {
     recursive: BTreeSet<TypeName>,
     /// Where a type is unknown, and why.
     pub gaps: Vec<String>,
-    /// Whether a UUID has one type in all forms, and namesakes are told apart by their paths.
-    pub(super) is_uniform: bool,
 }
 
 impl Explorer {
-    pub fn uniform() -> Self {
-        Self {
-            is_uniform: true,
-            ..Self::default()
-        }
+    /// An explorer for which a UUID is [`Type::Uuid`] in all forms.
+    pub fn telling_uuids() -> Self {
+        let mut explorer = Self::default();
+        explorer.probe.tells_uuids = true;
+        explorer
     }
 
     /// The type of `root`, which `what` names in a report of gaps.
     pub fn explore(&mut self, root: Probed, form: Form, what: &str) -> Type {
         self.probe.is_binary = form.is_binary();
-        self.probe.tells_uuids = self.is_uniform;
         let mut walk = Walk {
             all: self,
             root,

@@ -18,10 +18,7 @@ pub struct Merged {
 pub fn merge(explorer: Explorer, reserved: &[&str]) -> Merged {
     let mut named = explorer.named;
     require_written_fields(&mut named);
-    let wanted = match explorer.is_uniform {
-        true => qualified_identifiers(&named),
-        false => named.iter().map(|one| identifier(one.name)).collect(),
-    };
+    let wanted = qualified_identifiers(&named);
     let classes = classes_of(&named, &wanted);
     let mut members = BTreeMap::<usize, (&str, Vec<&Explored>)>::new();
     for ((one, plain), class) in named.iter().zip(&wanted).zip(&classes) {

@@ -20,7 +20,7 @@ pub enum Type {
     Text,
     /// A string of one character.
     Char,
-    /// A UUID as a string. Only a uniform interface has it, and its clients convert stored bytes.
+    /// A UUID as a string. Only generated clients have it, because they convert stored bytes.
     Uuid,
     /// A string, or `{"hex": ...}`.
     Bytes,

@@ -1,4 +1,4 @@
-"""Uses the clients of `generate python --uniform`."""
+"""Uses the clients of `generate python`."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-// Uses a client of `generate typescript --uniform`.
+// Uses a client of `generate typescript`.
 
 import { Client, type Sensor, type SensorRow } from "./sensors.js";
 

@@ -1,4 +1,4 @@
-"""Clients of `generate --uniform`, for the sensors of `cli/tests/programs/forum.rs`."""
+"""What generated clients convert, for the sensors of `cli/tests/programs/forum.rs`."""
 
 from __future__ import annotations
 
@@ -34,29 +34,26 @@ def generate(*arguments: str) -> subprocess.CompletedProcess[str]:
 
 def test_typescript_gets_uuids_as_text_and_floats_as_numbers(install: Install, node: str) -> None:
     root = install("javascript", "checkout")
-    (root / "sensors.ts").write_text(generate("typescript", "--uniform").stdout)
-    shutil.copy(CLIENTS / "tests/typed/uniform.ts", root)
+    (root / "sensors.ts").write_text(generate("typescript").stdout)
+    shutil.copy(CLIENTS / "tests/typed/conversions.ts", root)
     tsc = Path(os.environ["CLIENT_TOOLS"], "node_modules/.bin/tsc")
     strict = "--strict", "--noImplicitOverride", "--noUncheckedIndexedAccess", "--declaration"
-    run(tsc, *strict, "--module", "nodenext", "--target", "es2022", "uniform.ts", cwd=root)
-    program = f'import {{ check }} from "./uniform.js"; await check("{node}");'
+    run(tsc, *strict, "--module", "nodenext", "--target", "es2022", "conversions.ts", cwd=root)
+    program = f'import {{ check }} from "./conversions.js"; await check("{node}");'
     run("node", "--input-type=module", "-e", program, cwd=root)
 
 
 def test_python_gets_uuids_as_text_and_floats_as_numbers(install: Install, node: str) -> None:
     root = install("python", "checkout")
-    (root / "sensors.py").write_text(generate("python", "--uniform").stdout)
-    shutil.copy(CLIENTS / "tests/typed/uniform.py", root)
+    (root / "sensors.py").write_text(generate("python").stdout)
+    shutil.copy(CLIENTS / "tests/typed/conversions.py", root)
     mypy = [sys.executable, "-m", "mypy", "--strict", "--python-executable", root / "bin/python"]
-    run(*mypy, "--cache-dir", root.parent / "mypy", "uniform.py", cwd=root)
-    run(root / "bin/python", "uniform.py", node, cwd=root)
+    run(*mypy, "--cache-dir", root.parent / "mypy", "conversions.py", cwd=root)
+    run(root / "bin/python", "conversions.py", node, cwd=root)
 
 
-def test_types_of_one_name_are_reported_or_named_after_their_modules() -> None:
-    plain, uniform = generate("typescript"), generate("typescript", "--uniform")
-    assert "sensors::Post is called PostOutput, because forum::Post is called Post" in plain.stderr
-    assert "type PostOutput =" in plain.stdout and "id: plimsoll.Bytes" in plain.stdout
-    assert "_Converting" not in plain.stdout
-    assert uniform.stderr == ""
-    assert "type SensorsPost =" in uniform.stdout and "interface Post {" in uniform.stdout
-    assert "id: plimsoll.Bytes" not in uniform.stdout
+def test_types_of_one_name_are_named_after_their_modules() -> None:
+    generated = generate("typescript")
+    assert generated.stderr == ""
+    assert "type SensorsPost =" in generated.stdout and "interface Post {" in generated.stdout
+    assert "id: plimsoll.Bytes" not in generated.stdout

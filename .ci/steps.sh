@@ -4,7 +4,7 @@ target=${CARGO_TARGET_DIR:-target}
 # Where `cargo test` has built incrementally, that build is reused. In a fresh clone nothing is built
 # twice, so what incremental builds keep would only cost time and disk space.
 compgen -G "$target/debug/incremental/*" >/dev/null || export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
-unpublished=(--exclude=plimsoll-{compat,cost,features,load,model,nemesis,schemas} --exclude=tickets)
+unpublished=(--exclude=plimsoll-{bench,compat,features,load,model,nemesis,schemas} --exclude=tickets)
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 

@@ -1,6 +1,6 @@
-//! The program that `run` measures, in an empty directory: `cost embedded|cluster|sqlite [FIGURE ...]`.
+//! The program that benches/cost/run measures, in an empty directory: `cost embedded|cluster|sqlite [FIGURE ...]`.
 //!
-//! It has the users of benches/typed, and default settings. Before and after each figure every process tells callgrind.
+//! It has the users of `typed`, and default settings. Before and after each figure every process tells callgrind.
 //!
 //! - `load`: a row into the indexed table, 1,000 a transaction.
 //! - `get`, `unique`: a strict read by key and by unique index, one client, from cached files.
@@ -13,27 +13,30 @@
 //!
 //! Writes include the next six seconds, and so their flush. The cost of six seconds after a single write is taken off.
 
-macro_rules! ensure {
-    ($holds:expr, $($why:tt)*) => {
-        if !$holds {
-            return Err(format!($($why)*).into());
-        }
-    };
-}
-
 mod application;
+#[path = "../shared/sqlite.rs"]
+mod binding;
+#[path = "../shared/cluster.rs"]
+mod cluster;
+#[path = "../shared/fallible.rs"]
+mod fallible;
 mod latency;
 mod meter;
 mod orders;
 mod ours;
+#[path = "../shared/setting.rs"]
+mod setting;
 mod sqlite;
 mod tenants;
+#[path = "../shared/users.rs"]
+mod users;
+#[path = "../shared/users_in_sql.rs"]
+mod users_in_sql;
 mod workload;
 
+use fallible::Fallible;
 use ours::{Ours, serve};
 use sqlite::sqlite;
-
-type Fallible<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Fallible {

@@ -7,7 +7,8 @@ use plimsoll::prelude::*;
 use plimsoll::time::Hlc;
 use serde::{Deserialize, Serialize};
 
-use crate::embedded::{mixed, setting};
+use crate::embedded::mixed;
+use crate::setting::setting;
 
 #[derive(Clone, Debug, Serialize, Deserialize, Row)]
 #[row(table = "orders", key = id)]

@@ -1,14 +1,10 @@
 //! The workload on SQLite, with a thread and a connection for each reader, and always one writer.
 
-#[path = "../sqlite/binding.rs"]
-mod binding;
-
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use binding::{Connection, Statement};
-
+use crate::binding::{Connection, Statement};
 use crate::workload::{BATCH, Call, ROWS, Step, document, draw, owner};
 
 /// A connection, and the statements that it has prepared.

@@ -1,43 +1,29 @@
 //! Plimsoll's side: one embedded replica, or three processes and a remote client.
 
-use std::io::Write as _;
-use std::net::SocketAddr;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use plimsoll::id::{ClusterId, NodeId};
-use plimsoll::net::{Authority, Caller, Credentials, CredentialsFiles, Issued};
+use plimsoll::id::ClusterId;
 use plimsoll::prelude::*;
 use tokio::task::JoinSet;
 
 use crate::application::*;
+use crate::cluster::Site;
+use crate::fallible::{Fallible, ensure};
+use crate::users::{PAGE, User, add_users, city, email, next, user};
 use crate::workload::*;
 
 const STRICT: ReadMode = ReadMode::Strict;
 
-fn address(node: u32) -> SocketAddr {
-    ([127, 0, 0, 1], setting("PORT_BASE", 13_100) as u16 + node as u16).into()
-}
-
-fn credentials(name: &str) -> CredentialsFiles {
-    let file = |part| format!("ours/{name}.{part}.pem").into();
-    CredentialsFiles {
-        certificate: file("certificate"),
-        key: file("key"),
-        authority: file("authority"),
-    }
-}
+const SITE: Site = Site {
+    directory: "ours",
+    port_base: 13_100,
+};
 
 /// A node serves until its standard input is closed, so it never outlives the benchmark.
 pub(crate) async fn serve(own: u32, is_next: bool) -> Fallible {
-    let mut node = Plimsoll::node(Credentials::read(&credentials(&own.to_string()))?)
-        .folder(format!("ours/{own}"))
-        .listen(address(own));
-    for peer in (1..=3).filter(|peer| *peer != own) {
-        node = node.peer(peer, address(peer).into());
-    }
+    let node = SITE.node(own, 3)?;
     let db = if is_next {
         node.table(next::User::TABLE)
     } else {
@@ -73,22 +59,7 @@ impl Ours {
         let _ = std::fs::remove_dir_all("ours");
         std::fs::create_dir("ours")?;
         if is_cluster {
-            let authority = Authority::new(ClusterId::new(std::process::id().into()), None)?;
-            let write = |name: &str, issued: Issued| -> Fallible {
-                let files = credentials(name);
-                std::fs::File::options()
-                    .create_new(true)
-                    .write(true)
-                    .mode(0o600)
-                    .open(files.key)?
-                    .write_all(issued.key.as_ref())?;
-                std::fs::write(files.certificate, &issued.certificate)?;
-                Ok(std::fs::write(files.authority, authority.certificate())?)
-            };
-            for node in 1..=3 {
-                write(&node.to_string(), authority.node(NodeId::new(node), None)?)?;
-            }
-            write("client", authority.issue(&Caller::Writer("shop".parse()?), None)?)?;
+            SITE.issue(ClusterId::new(std::process::id().into()), 3)?;
             Plimsoll::begin((1..=3).map(|node| (node, Path::new("ours").join(node.to_string()))))?;
         }
         Self::open(is_cluster, false).await
@@ -98,7 +69,6 @@ impl Ours {
     pub(crate) async fn open(is_cluster: bool, is_next: bool) -> Fallible<Self> {
         let (mut nodes, started) = (Vec::new(), Instant::now());
         let db = if is_cluster {
-            let mut remote = Plimsoll::remote(Credentials::read(&credentials("client"))?);
             for node in 1..=3 {
                 let arguments = ["node", &node.to_string(), &is_next.to_string()];
                 nodes.push(Node(
@@ -108,13 +78,12 @@ impl Ours {
                         .stdout(Stdio::piped())
                         .spawn()?,
                 ));
-                remote = remote.node(node, address(node).into());
             }
             for node in &mut nodes {
                 std::io::Read::read_exact(node.0.stdout.as_mut().expect("it is piped"), &mut [0])
                     .map_err(|_| "a node has not opened")?;
             }
-            remote.thunks::<Thunks>().open().await?
+            SITE.client(1..=3)?.thunks::<Thunks>().open().await?
         } else {
             let builder = Plimsoll::builder()
                 .replicas(1)
@@ -216,7 +185,7 @@ impl Ours {
                 db.rows_by(
                     STRICT,
                     User::TABLE,
-                    Scan::forward(User::BY_CITY.prefix((&city(id),)), PAGE),
+                    Scan::forward(User::BY_CITY.prefix((&city(id),)), PAGE as usize),
                 )
                 .await?
             }
@@ -270,12 +239,7 @@ impl Ours {
         // A strict read sees the write that was just acknowledged, also at another node.
         let mut readers = vec![self.db.clone()];
         for node in 2..=self.nodes.len() as u32 {
-            readers.push(
-                Plimsoll::remote(Credentials::read(&credentials("client"))?)
-                    .node(node, address(node).into())
-                    .open()
-                    .await?,
-            );
+            readers.push(SITE.client([node])?.open().await?);
         }
         for reader in readers.iter().cycle().take(300) {
             let written = self.db.submit(&pay_in(7, None)).await?.output;

@@ -1,40 +1,32 @@
 //! The workload on Plimsoll, embedded or as three processes with a remote client.
 
 use std::io::{Read as _, Write as _};
-use std::net::SocketAddr;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use plimsoll::Profile;
-use plimsoll::id::{ClusterId, NodeId};
-use plimsoll::net::{Authority, Caller, Credentials, CredentialsFiles, Issued};
+use plimsoll::id::ClusterId;
 use plimsoll::prelude::*;
 use plimsoll::table::Feed;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::Fallible;
-use crate::application::{ACCOUNTS, Thunks, User, add_accounts, add_users, next, pay_in, transfer};
+use crate::application::{ACCOUNTS, Thunks, add_accounts, pay_in, transfer};
+use crate::cluster::Site;
+use crate::fallible::{Fallible, ensure};
 use crate::meter::mark;
 use crate::orders::{Order, OrderThunks, add_orders, pay_order};
+use crate::setting::setting;
 use crate::tenants::{PURSES, TenantThunks};
+use crate::users::{PAGE, User, add_users, city, email, next, user};
 use crate::workload::*;
 
 const STRICT: ReadMode = ReadMode::Strict;
 
-pub(crate) fn address(node: u32) -> SocketAddr {
-    ([127, 0, 0, 1], setting("PORT_BASE", 13_200) as u16 + node as u16).into()
-}
-pub(crate) fn credentials(name: &str) -> CredentialsFiles {
-    let file = |part| format!("{name}.{part}.pem").into();
-    CredentialsFiles {
-        certificate: file("certificate"),
-        key: file("key"),
-        authority: file("authority"),
-    }
-}
+pub(crate) const SITE: Site = Site {
+    directory: "",
+    port_base: 13_200,
+};
 
 /// A node obeys the lines of its standard input, and ends with it.
 pub(crate) async fn serve(own: u32, nodes: u32) -> Fallible {
@@ -43,12 +35,7 @@ pub(crate) async fn serve(own: u32, nodes: u32) -> Fallible {
         match line?.as_str() {
             "close" => db.take().ok_or("it is not open")?.shutdown().await,
             release @ ("first" | "usual" | "next" | "orders" | "tenants") => {
-                let mut node = Plimsoll::node(Credentials::read(&credentials(&own.to_string()))?)
-                    .folder(own.to_string())
-                    .listen(address(own));
-                for peer in (1..=nodes).filter(|peer| *peer != own) {
-                    node = node.peer(peer, address(peer).into());
-                }
+                let mut node = SITE.node(own, nodes)?;
                 node = match release {
                     "first" | "usual" => node.table(User::TABLE),
                     "tenants" => node.table(PURSES).thunks::<TenantThunks>(),
@@ -74,22 +61,7 @@ pub(crate) async fn serve(own: u32, nodes: u32) -> Fallible {
 pub(crate) struct Ours(pub Vec<Child>);
 impl Ours {
     pub(crate) fn cluster(nodes: u32, groups: u32) -> Fallible<Self> {
-        let authority = Authority::new(ClusterId::new(1), None)?;
-        let write = |name: &str, issued: Issued| -> Fallible {
-            let files = credentials(name);
-            std::fs::File::options()
-                .create_new(true)
-                .write(true)
-                .mode(0o600)
-                .open(files.key)?
-                .write_all(issued.key.as_ref())?;
-            std::fs::write(files.certificate, &issued.certificate)?;
-            Ok(std::fs::write(files.authority, authority.certificate())?)
-        };
-        for node in 1..=nodes {
-            write(&node.to_string(), authority.node(NodeId::new(node), None)?)?;
-        }
-        write("client", authority.issue(&Caller::Writer("shop".parse()?), None)?)?;
+        SITE.issue(ClusterId::new(1), nodes)?;
         let rules = (groups > 1).then(|| PURSES.hashed_by::<u32>());
         Plimsoll::cluster()
             .groups(groups)
@@ -146,15 +118,11 @@ impl Ours {
             .open()
             .await?
         } else {
-            let mut remote = Plimsoll::remote(Credentials::read(&credentials("client"))?);
+            let mut remote = SITE.client(1..=3)?;
             if release == "orders" {
                 remote = remote.thunks::<OrderThunks>();
             }
-            (1..=3)
-                .fold(remote, |remote, node| remote.node(node, address(node).into()))
-                .thunks::<Thunks>()
-                .open()
-                .await?
+            remote.thunks::<Thunks>().open().await?
         };
         for _ in 0..600 {
             sleep(Duration::from_millis(500)).await;

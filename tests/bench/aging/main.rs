@@ -1,4 +1,4 @@
-//! The program that `run` measures: `aging DIRECTORY STEP...` ages one embedded replica, and prints
+//! The program that benches/aging/run measures: `aging DIRECTORY STEP...` ages one embedded replica, and prints
 //! what each step costs for a row or a call.
 //!
 //! - `load:ROWS` grows the table to so many rows, 500 a commit.
@@ -15,8 +15,10 @@
     reason = "a bench measures time, and ends at an error"
 )]
 
-#[path = "../embedded/mod.rs"]
+#[path = "../shared/embedded.rs"]
 mod embedded;
+#[path = "../shared/setting.rs"]
+mod setting;
 mod workload;
 
 use std::ffi::c_int;

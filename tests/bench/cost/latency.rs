@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use plimsoll::Plimsoll;
 use tokio::task::JoinSet;
 
-use crate::Fallible;
+use crate::fallible::Fallible;
 use crate::meter::BEGIN_SLOW;
 use crate::ours::Ours;
 use crate::workload::{BATCH, Call, rows, subject};

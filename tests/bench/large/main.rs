@@ -1,4 +1,4 @@
-//! The program that `run` measures: `large ours|sqlite DIRECTORY ROWS STEP...` opens the database,
+//! The program that benches/large/run measures: `large ours|sqlite DIRECTORY ROWS STEP...` opens the database,
 //! and prints a line for each step. A row has about 930 bytes that do not compress, and one index.
 //!
 //! - `load`: all rows in the order of their keys, 500 a commit. `purge` deletes nine in ten, and
@@ -12,10 +12,14 @@
     reason = "a bench measures time, and ends at an error"
 )]
 
+#[path = "../shared/sqlite.rs"]
+mod binding;
 mod disk;
-#[path = "../embedded/mod.rs"]
+#[path = "../shared/embedded.rs"]
 mod embedded;
 mod ours;
+#[path = "../shared/setting.rs"]
+mod setting;
 mod sqlite;
 mod workload;
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 use plimsoll::prelude::*;
 use serde::{Deserialize, Serialize};
 
-use crate::embedded::{mixed, setting};
+use crate::embedded::mixed;
+use crate::setting::setting;
 
 pub(crate) const BATCH: u64 = 500;
 pub(crate) static ROWS: AtomicU64 = AtomicU64::new(0);

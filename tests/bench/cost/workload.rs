@@ -1,20 +1,17 @@
-//! The calls of each figure, and their right results. A change here invalidates table.txt.
+//! The calls of each figure, and their right results. A change here invalidates benches/cost/table.txt.
 
 use std::sync::LazyLock;
 
-use crate::Fallible;
-use crate::application::User;
+use crate::fallible::{Fallible, ensure};
+use crate::setting::setting;
+use crate::users::{PAGE, User};
 
-pub(crate) fn setting(name: &str, or: u64) -> u64 {
-    std::env::var(name).map_or(or, |text| text.parse().expect(name))
-}
 pub(crate) static SCALE: LazyLock<u64> = LazyLock::new(|| setting("SCALE", 1));
 pub(crate) fn rows() -> u64 {
     3_000 * *SCALE
 }
 pub(crate) const BATCH: u64 = 1_000;
 pub(crate) const CITIES: u64 = 100;
-pub(crate) const PAGE: u64 = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 pub(crate) enum Call {
@@ -47,23 +44,6 @@ pub(crate) const FIGURES: [Figure; 8] = [
 
 pub(crate) fn is_wanted(name: &str) -> bool {
     std::env::args().len() == 2 || std::env::args().any(|word| word == name)
-}
-pub(crate) fn email(id: u64) -> String {
-    format!("user{id}@example.org")
-}
-pub(crate) fn city(number: u64) -> String {
-    format!("city-{}", number % CITIES)
-}
-pub(crate) fn user(id: u64) -> User {
-    let name = format!("Name {}", id * 2_654_435_761 % 1_000_000_007);
-    User {
-        id,
-        email: email(id),
-        city: city(id),
-        name,
-        balance: 0,
-        joined: 1_700_000_000 + id * 7_919 % 10_000_019,
-    }
 }
 /// The first row of the call with this number.
 pub(crate) fn subject(call: Call, number: u64) -> u64 {

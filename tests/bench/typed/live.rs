@@ -7,7 +7,8 @@ use plimsoll::Plimsoll;
 use tokio::task::JoinSet;
 
 use crate::application::{balance, pay_in};
-use crate::workload::{Fallible, Random, ensure};
+use crate::fallible::{Fallible, ensure};
+use crate::workload::Random;
 
 /// Each reads a row whose key is a multiple of ten. The writers update the rows between.
 const IDLE: u64 = 10_000;

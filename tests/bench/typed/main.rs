@@ -11,16 +11,30 @@
 #![allow(clippy::disallowed_methods, reason = "a benchmark has clocks and processes")]
 
 mod application;
+#[path = "../shared/sqlite.rs"]
+mod binding;
+#[path = "../shared/cluster.rs"]
+mod cluster;
+#[path = "../shared/fallible.rs"]
+mod fallible;
 mod live;
 mod ours;
 mod postgres;
+#[path = "../shared/setting.rs"]
+mod setting;
 mod sqlite;
+#[path = "../shared/users.rs"]
+mod users;
+#[path = "../shared/users_in_sql.rs"]
+mod users_in_sql;
 mod workload;
 
 use std::time::Duration;
 
+use fallible::{Fallible, ensure};
 use ours::{Ours, bytes_without_log, serve};
 use postgres::Postgres;
+use setting::setting;
 use sqlite::Sqlite;
 use workload::*;
 

@@ -1,4 +1,4 @@
-//! What the benchmarks of one embedded replica share: their settings, and the counts of the process.
+//! What the benchmarks of one embedded replica share: their commits, and the counts of the process.
 
 use std::path::Path;
 use std::sync::atomic::AtomicU64;
@@ -12,10 +12,6 @@ pub(crate) static REFUSED: AtomicU64 = AtomicU64::new(0);
 
 unsafe extern "C" {
     pub(crate) fn syscall(number: i64, ...) -> i64;
-}
-
-pub(crate) fn setting(name: &str, or: u64) -> u64 {
-    std::env::var(name).map_or(or, |text| text.parse().expect(name))
 }
 
 /// A number that looks random, and differs for each argument.

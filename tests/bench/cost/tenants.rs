@@ -3,13 +3,12 @@
 
 use std::time::Duration;
 
-use plimsoll::net::Credentials;
 use plimsoll::prelude::*;
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep};
 
-use crate::Fallible;
-use crate::ours::{Ours, address, credentials};
+use crate::fallible::{Fallible, ensure};
+use crate::ours::{Ours, SITE};
 
 pub(crate) const PURSES: Table<(u32, u32), i64> = Table::new("purses");
 const TENANTS: u32 = 1_000;
@@ -71,12 +70,7 @@ pub(crate) async fn run(groups: u32) -> Fallible {
     for zone in 0..3 {
         let mut nodes = Vec::from_iter(1..=3 * groups);
         nodes.sort_by_key(|node| (node + zone) % 3);
-        let remote = Plimsoll::remote(Credentials::read(&credentials("client"))?).thunks::<TenantThunks>();
-        let db = nodes
-            .into_iter()
-            .fold(remote, |remote, node| remote.node(node, address(node).into()))
-            .open()
-            .await?;
+        let db = SITE.client(nodes)?.thunks::<TenantThunks>().open().await?;
         db.submit(&pay_declared((0, 0), (0, 1))).await?;
         handles.push(db);
     }

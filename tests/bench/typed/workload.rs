@@ -4,22 +4,10 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use crate::application::{PAGE, User};
+use crate::fallible::{Fallible, ensure};
+use crate::setting::setting;
+use crate::users::{PAGE, User};
 
-pub(crate) type Fallible<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
-
-macro_rules! ensure {
-    ($holds:expr, $($why:tt)*) => {
-        if !$holds {
-            return Err(format!($($why)*).into());
-        }
-    };
-}
-pub(crate) use ensure;
-
-pub(crate) fn setting(name: &str, or: u64) -> u64 {
-    std::env::var(name).map_or(or, |text| text.parse().expect(name))
-}
 pub(crate) static ROWS: LazyLock<u64> = LazyLock::new(|| setting("ROWS", 100_000).max(100_000).next_multiple_of(BATCH));
 pub(crate) const BATCH: u64 = 1_000;
 pub(crate) const CITIES: u64 = 1_000;
@@ -81,26 +69,6 @@ pub(crate) const EMBEDDED: &[(&str, Call, usize)] = &[
     ("insert_64", Call::Insert, 64),
 ];
 
-pub(crate) fn email(id: u64) -> String {
-    format!("user{id}@example.org")
-}
-
-pub(crate) fn city(number: u64) -> String {
-    format!("city-{}", number % CITIES)
-}
-
-pub(crate) fn user(id: u64) -> User {
-    let name = format!("Name {}", id * 2_654_435_761 % 1_000_000_007);
-    User {
-        id,
-        email: email(id),
-        city: city(id),
-        name,
-        balance: 0,
-        joined: 1_700_000_000 + id * 7_919 % 10_000_019,
-    }
-}
-
 pub(crate) struct Random(u64);
 
 impl Random {
@@ -144,7 +112,7 @@ impl Tally {
         let ids = rows.iter().map(|(_, user)| user.id);
         let is_right = match call {
             Call::Get | Call::SnapshotGet | Call::Unique => ids.eq([id]),
-            Call::Range | Call::Query => ids.eq((0..PAGE as u64).map(|place| id % CITIES + place * CITIES)),
+            Call::Range | Call::Query => ids.eq((0..PAGE).map(|place| id % CITIES + place * CITIES)),
             Call::Scan => ids.eq(id..id + SCANNED),
             _ => true,
         };
@@ -190,5 +158,3 @@ pub(crate) trait Peer {
     fn build_index(&mut self) -> Fallible<f64>;
     fn rate(&mut self, call: Call, clients: usize, lasts: Duration) -> Fallible<f64>;
 }
-
-pub(crate) const COLUMNS: &str = "email text not null unique, city text not null, name text not null, balance bigint not null, joined bigint not null";

@@ -4,7 +4,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use crate::application::{PAGE, User};
+use crate::fallible::{Fallible, ensure};
+use crate::users::{PAGE, User, user};
+use crate::users_in_sql::COLUMNS;
 use crate::workload::*;
 
 fn output_of(command: &mut Command) -> Fallible<String> {
@@ -101,7 +103,7 @@ impl Peer for Postgres {
                 .replace(":city", "7");
             let found = Self::sql(&[&statement])?;
             ensure!(
-                found.starts_with("7|") && found.lines().count() == rows,
+                found.starts_with("7|") && found.lines().count() as u64 == rows,
                 "{statement} has returned: {found}"
             );
         }

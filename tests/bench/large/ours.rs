@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use plimsoll::prelude::*;
 
-use crate::embedded::{commit, setting};
+use crate::embedded::commit;
+use crate::setting::setting;
 use crate::workload::{BATCH, Call, Document, ROWS, Step, document, draw, owner};
 
 #[thunk]

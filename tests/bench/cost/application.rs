@@ -1,40 +1,10 @@
-//! The tables and thunks.
+//! What the meter adds to the users: accounts, and the thunks that it counts.
 
 use plimsoll::prelude::*;
 use serde::{Deserialize, Serialize};
 
+use crate::users::{AddUsers, User};
 use crate::workload::BATCH;
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Row)]
-#[row(table = "users", key = id)]
-pub(crate) struct User {
-    pub(crate) id: u64,
-    #[row(unique)]
-    pub(crate) email: String,
-    #[row(index)]
-    pub(crate) city: String,
-    pub(crate) name: String,
-    pub(crate) balance: i64,
-    pub(crate) joined: u64,
-}
-
-/// The next release of the application, which has a further index.
-pub(crate) mod next {
-    use super::*;
-    #[derive(Serialize, Deserialize, Row)]
-    #[row(table = "users", key = id)]
-    pub(crate) struct User {
-        id: u64,
-        #[row(unique)]
-        email: String,
-        #[row(index)]
-        city: String,
-        name: String,
-        balance: i64,
-        #[row(index)]
-        joined: u64,
-    }
-}
 
 pub(crate) const ACCOUNTS: Table<u64, i64> = Table::new("accounts");
 
@@ -56,11 +26,6 @@ pub(crate) fn transfer(tx: &mut Evaluation<'_>, from: u64, to: u64, amount: i64)
     let more = ACCOUNTS.get(tx, to)?.unwrap_or(0) + amount;
     ACCOUNTS.put(tx, to, &more)?;
     Ok(Balances { from: left, to: more })
-}
-
-#[thunk]
-pub(crate) fn add_users(tx: &mut Evaluation<'_>, users: &[User]) -> Result<(), Abort> {
-    users.iter().try_for_each(|user| user.save(tx))
 }
 
 #[thunk]

@@ -5,7 +5,8 @@ use std::fmt;
 use plimsoll::prelude::*;
 use serde::{Deserialize, Serialize};
 
-use crate::workload::{BATCH, city};
+use crate::users::city;
+use crate::workload::BATCH;
 
 #[derive(Serialize, Deserialize, Row)]
 #[row(table = "orders", key = id)]

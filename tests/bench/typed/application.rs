@@ -1,0 +1,34 @@
+//! The thunks and queries that `typed` adds to the users.
+
+use plimsoll::prelude::*;
+
+use crate::users::{AddUsers, PAGE, User};
+
+#[thunk]
+pub(crate) fn pay_in(tx: &mut Evaluation<'_>, id: u64, moves_to: Option<String>) -> Result<i64, Abort> {
+    let mut user = User::load(tx, id)?.ok_or_else(|| Abort::Refused("no such user".into()))?;
+    user.balance += 1;
+    user.city = moves_to.unwrap_or(user.city);
+    user.save(tx)?;
+    Ok(user.balance)
+}
+
+#[query]
+pub(crate) fn neighbours(tx: &mut Evaluation<'_>, email: &str) -> Result<Vec<(u64, User)>, Abort> {
+    let (_, user) = User::TABLE
+        .get_by(tx, User::BY_EMAIL, email)?
+        .ok_or_else(|| Abort::Refused("no such user".into()))?;
+    User::TABLE.scan_by(
+        tx,
+        &User::BY_CITY.prefix((&user.city,)),
+        PAGE as usize,
+        Direction::Forward,
+    )
+}
+
+#[query]
+pub(crate) fn balance(db: &mut Evaluation<'_>, id: u64) -> Result<Option<i64>, Abort> {
+    Ok(User::load(db, id)?.map(|user| user.balance))
+}
+
+pub(crate) type Thunks = (AddUsers, PayIn);

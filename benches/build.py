@@ -7,8 +7,8 @@
     profile   the same project with the profile that the README offers
     types     the lines of LLVM code that one more thunk, and one more table, add to a program
     app       the release build of a program with 10 tables and 40 thunks, beside the same on redb
-    crates    the machine code of the core and the library
-    edit      the optimised rebuild of the simulator after one new statement in the core
+    crates    the machine code of the library and its four private crates
+    edit      the optimised rebuild of the simulator after one new statement in the protocol
 
 Times are processor time. Everything is built outside the checkout, except its release libraries.
 KEEP=DIR builds there and keeps it, in which case only the first run is cold.
@@ -196,12 +196,20 @@ def app(work: Path) -> None:
     report("MB in its stripped executable", megabytes(work / "shop"), 23.6)
 
 
-def crates(_: Path) -> None:
-    command = ["nm", "--print-size", "--radix=d", "--defined-only", *(str(libraries()[name]) for name in ("plimsoll", "plimsoll_core"))]
+def machine_code_mb(crate: str) -> float:
+    command = ["nm", "--print-size", "--radix=d", "--defined-only", str(libraries()[crate])]
     symbols = [line.split() for line in subprocess.run(command, capture_output=True, text=True, check=False).stdout.splitlines()]
     sizes = [int(symbol[1]) for symbol in symbols if len(symbol) == 4 and symbol[2] in "tTW"]
-    assert sizes, "nm lists the functions"
-    report("MB of machine code in the core and the library", sum(sizes) / 1e6, 18.2)
+    assert sizes, f"nm lists the functions of {crate}"
+    return sum(sizes) / 1e6
+
+
+def crates(_: Path) -> None:
+    names = ["plimsoll_core", "plimsoll_store", "plimsoll_protocol", "plimsoll_engine", "plimsoll"]
+    sizes = {name: machine_code_mb(name) for name in names}
+    for name, size in sizes.items():
+        report(f"MB of machine code in {name}", size)
+    report("MB of machine code in all five", sum(sizes.values()), 18.2)
 
 
 def edit(work: Path, build: tuple[str, ...] = ("--profile=test", "-pplimsoll-sim")) -> None:

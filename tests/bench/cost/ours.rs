@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use plimsoll::Profile;
 use plimsoll::id::ClusterId;
 use plimsoll::prelude::*;
 use plimsoll::table::Feed;

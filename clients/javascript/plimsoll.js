@@ -267,15 +267,15 @@ push(now-winner.began);return await winner.result}if(!(now<end)||closed?.aborted
 const target=targets.reduce((best,other)=>other.due<best.due?other:best);const due=Math.max(nextStart,
 target.due);if(due<=now){void start(target,now);continue}await new Promise(resolve=>{const timer=setTimeout(
 resolve,Math.min(due,end)-now);wake=()=>{clearTimeout(timer);resolve()}})}}finally{closed?.removeEventListener(
-"abort",onClosed);for(const control of running)control.abort()}}};var Subscription=class{item;path;update={output:void 0,error:void 0,at:void 0,isConnected:false};failure;hasEnded=false;result;eventLength=0;#notify;constructor(name,args,notify){
+"abort",onClosed);for(const control of running)control.abort()}}};var Subscription=class{item;update={output:void 0,error:void 0,at:void 0,isConnected:false};failure;hasEnded=false;result;eventLength=0;#notify;constructor(name,args,notify){
 const text=stringify2(args)??"{}";this.item=`{"query":${JSON.stringify(name)},"arguments":${text}}`;
-this.path=`/v1/live/${encodeURIComponent(name)}?args=${encodeURIComponent(text)}`;this.#notify=notify}get weight(){
-return this.item.length+this.eventLength}onResult(said){const error=said.outcome==="aborted"?new Aborted(
-409,said):void 0;const result=stringify2([said.output,said.reason,said.detail]);if(this.update.isConnected&&
-result===this.result)return;this.result=result;this.#publish({output:said.output,error,at:said.at,isConnected:true})}onFailure(failure){
-this.failure=failure;this.hasEnded=isFinal(failure);const isKnown=!this.update.isConnected&&this.update.
-error!==void 0;if(this.hasEnded||!isKnown)this.#publish({...this.update,error:failure,isConnected:false})}#publish(update){
-this.update=update;try{this.#notify()}catch(error){queueMicrotask(()=>{throw error})}}};var LIST_LENGTH_MAX=1e3;var LIST_CHARACTERS_MAX=1<<20;var SHRINK_AFTER_MS=1e3;var STARTING_MS=1e3;var PAUSE_MAX_MS2={
+this.#notify=notify}get weight(){return this.item.length+this.eventLength}onResult(said){const error=said.
+outcome==="aborted"?new Aborted(409,said):void 0;const result=stringify2([said.output,said.reason,said.
+detail]);if(this.update.isConnected&&result===this.result)return;this.result=result;this.#publish({output:said.
+output,error,at:said.at,isConnected:true})}onFailure(failure){this.failure=failure;this.hasEnded=isFinal(
+failure);const isKnown=!this.update.isConnected&&this.update.error!==void 0;if(this.hasEnded||!isKnown)
+this.#publish({...this.update,error:failure,isConnected:false})}#publish(update){this.update=update;
+try{this.#notify()}catch(error){queueMicrotask(()=>{throw error})}}};var LIST_LENGTH_MAX=1e3;var LIST_CHARACTERS_MAX=1<<20;var SHRINK_AFTER_MS=1e3;var STARTING_MS=1e3;var PAUSE_MAX_MS2={
 allFailed:2e3,someServed:3e4};var REFUSALS_MAX=3;var Stream=class{credit=0;#link;#pool;#list=new Set;#characters=0;#weight=0;#stopped={
 count:0,weight:0};#control;#unanswered=new Set;#progressAt=0;#reopenAt=Infinity;#timer;#pauseMs=0;#failedAt=-Infinity;#failed=new Set;#refusals=0;constructor(link,pool){
 this.#link=link;this.#pool=pool}get size(){return this.#list.size}get weight(){return this.#weight}get isDue(){
@@ -298,23 +298,17 @@ setTimeout(()=>void this.#open(),Math.max(0,at-now))}async#open(){this.#close();
 new AbortController;const list=[...this.#list];[this.#unanswered,this.#progressAt,this.#failed]=[new Set(
 list),performance.now(),new Set];this.#stopped={count:0,weight:0};this.#refusals=0;const body=`{"sub\
 scriptions":[${list.map(({item})=>item).join()}]}`;try{const{node,reader}=await this.#link.race((node2,attempt)=>this.#connect(
-node2,body,attempt),signal);if(reader)await this.#read(node,reader,signal,({subscription})=>list[subscription??
--1]);else await Promise.all(list.map(subscription=>this.#readAlone(node,subscription,signal)))}catch(error){
-this.#fail(list,this.#link.failure(error),signal)}}async#connect(node,body,signal){try{const headers={
-"Content-Type":"application/json"};const response=await this.#link.fetch(node+"/v1/live",{method:"PO\
-ST",body,headers,signal});if(response.ok){const reader=await EventReader.open(response);this.#pool.wasListServed=
-true;return{node,reader}}const failed=await failureOf(response);const isOutage=this.#pool.wasListServed&&
-isUnrouted(failed);if((failed.status===404||failed.status===405)&&!isOutage)return{node};throw failed}catch(error){
+node2,body,attempt),signal);await this.#read(node,reader,list,signal)}catch(error){this.#fail(list,this.#link.
+failure(error),signal)}}async#connect(node,body,signal){try{const headers={"Content-Type":"applicati\
+on/json"};const response=await this.#link.fetch(node+"/v1/live",{method:"POST",body,headers,signal});
+if(!response.ok)throw await failureOf(response);return{node,reader:await EventReader.open(response)}}catch(error){
 if(!signal.aborted&&!isFinal(error))this.#onAttemptFailed(this.#link.failure(error));throw error}}#onAttemptFailed(failure){
 for(const subscription of this.#list){if(subscription.update.isConnected)subscription.onFailure(failure);else
 subscription.failure=failure}const isRefusal=failure.status===503||failure.status===429;if(isRefusal&&
-++this.#refusals>=REFUSALS_MAX)this.#pool.onStreamRefused(this)}async#readAlone(node,subscription,signal){
-try{const response=await this.#link.fetch(node+subscription.path,{signal});if(!response.ok)throw await failureOf(
-response);await this.#read(node,await EventReader.open(response),signal,()=>subscription)}catch(error){
-this.#fail([subscription],this.#link.failure(error),signal,node)}}async#read(node,reader,signal,addressee){
+++this.#refusals>=REFUSALS_MAX)this.#pool.onStreamRefused(this)}async#read(node,reader,list,signal){
 let failure=new Failed(null,{reason:`the connection to ${node} was lost`});for await(const{event,data}of reader.
 events(signal)){if(!data)continue;const said=parse2(data);if(event==="end"){failure=new Failed(said.
-status??null,said);break}const subscription=addressee(said);if(!subscription)continue;if(!this.#list.
+status??null,said);break}const subscription=list[said.subscription??-1];if(!subscription)continue;if(!this.#list.
 has(subscription)){this.#waste(data.length);continue}if(said.status!==void 0){const refusal=new Failed(
 said.status,said);this.#fail([subscription],refusal,signal,node);if(!isFinal(refusal))this.#pool.onSubscriptionRefused();
 continue}this.#weight+=data.length-subscription.eventLength;subscription.eventLength=data.length;if(this.#unanswered.
@@ -330,7 +324,7 @@ this.#pauseMs=Math.min(2*this.#pauseMs,PAUSE_MAX_MS2.someServed);this.#failedAt=
 ...this.#list].some(other=>other.update.isConnected||this.#unanswered.has(other));if(!isAnyServed)this.#pauseMs=
 Math.min(this.#pauseMs,PAUSE_MAX_MS2.allFailed);return this.#pauseMs}};var BATCH_REACH=4;function streamsMax(subscriptions){const isBrowser=globalThis.location!==void 0;if(isBrowser)
 return Math.min(1+Math.floor(subscriptions/250),4);return Math.min(1+Math.floor(subscriptions/100),Math.
-max(5,3+Math.floor(subscriptions/500)))}var StreamPool=class{wasListServed=false;#link;#all=[];#headers;constructor(link){
+max(5,3+Math.floor(subscriptions/500)))}var StreamPool=class{#link;#all=[];#headers;constructor(link){
 this.#link=link}add(subscription){this.#followHeaders();const weight=this.#streams.reduce((sum,stream2)=>sum+
 stream2.weight,0);subscription.eventLength=Math.max(0,Math.floor(weight/Math.max(1,this.#size))-subscription.
 item.length);const due=this.#streams.find(stream2=>stream2.isDue&&stream2.hasRoomFor(subscription));

@@ -253,9 +253,9 @@ def _json(value: object) -> bytes:
     return json.dumps(value, default=_as_hex).encode()
 
 
-def _query_path(route: str, name: str, arguments: object, **more: str) -> str:
+def _query_path(name: str, arguments: object, mode: str) -> str:
     given = {} if arguments is None else {"args": _json(arguments).decode()}
-    return f"/v1/{route}/{quote(name, safe='')}?{urlencode({**given, **more})}"
+    return f"/v1/query/{quote(name, safe='')}?{urlencode({**given, 'mode': mode})}"
 
 
 def _span(
@@ -352,7 +352,7 @@ def _unknown(id: str, cause: Failed) -> Unknown:
 
 
 def _time_of(response: httpx.Response) -> float | None:
-    """The cluster's time when a node answered, in Unix seconds. Nodes of 0.3.0 do not tell it."""
+    """The cluster's time when a node answered, in Unix seconds. A gateway may not tell it."""
     told = response.headers.get("plimsoll-time", "")
     return int(told) / 1000 if told.isdecimal() and len(told) < 15 else None
 
@@ -513,8 +513,6 @@ class _Subscription:
         except ValueError as error:
             # A node would refuse the whole list for it.
             raise Failed(400, {"reason": f"the arguments have no form in JSON: {error}"}) from None
-        # Where a node serves it that takes no lists.
-        self.path = _query_path("live", name, arguments)
         self.update = Update()
         # Why the last attempt to serve it has failed, and whether another would fail likewise.
         self.failure: Failed | None = None
@@ -686,49 +684,38 @@ class _Stream:
             if task is self._task:
                 self._fail(subscriptions, _as_failure(error, node), node)
 
-        async def connect(node: str) -> tuple[str, _Events | None]:
+        async def connect(node: str) -> _Events:
             try:
-                events = await _Events.open(self._http, node, "/v1/live", body)
+                return await _Events.open(self._http, node, "/v1/live", body)
             except Exception as error:
                 failure = _as_failure(error, node)
-                # Nodes of 0.3.0 take no lists, and a gateway may have no route for them.
-                is_outage = self._pool.was_list_served and failure._is_unrouted
-                if failure.status in (404, 405) and not is_outage:
-                    return node, None
                 if task is self._task and not _is_final(failure):
                     self._on_attempt_failed(failure)
                 raise
-            self._pool.was_list_served = True
-            return node, events
 
-        async def read(events: _Events, alone: _Subscription | None = None) -> NoReturn:
+        async def read(events: _Events) -> NoReturn:
             try:
                 while True:
                     event = await events.next()
                     if task is not self._task:
                         raise asyncio.CancelledError
                     said = event.json() if event.data else {}
-                    subscription = listed[said["subscription"]] if "subscription" in said else alone
+                    subscription = listed[said["subscription"]] if "subscription" in said else None
                     if subscription and "status" in said:
                         refusal = Failed(said["status"], said)
                         if subscription in self._list and not _is_final(refusal):
                             # The node may be at its limit only because of stopped subscriptions.
                             self._pool.shrink()
                         fail([subscription], refusal)
-                    elif subscription and said:
+                    elif subscription:
                         self._deliver(subscription, said, len(event.data))
             finally:
                 await events.close()
 
-        async def read_alone(subscription: _Subscription) -> None:
-            try:
-                await read(await _Events.open(self._http, node, subscription.path), subscription)
-            except Exception as error:  # noqa: BLE001
-                fail([subscription], error)
-
         try:
-            node, events = await self._nodes.race(connect, _STREAM_BACKOFF_MAX)
-            await (read(events) if events else asyncio.gather(*map(read_alone, listed)))
+            events = await self._nodes.race(connect, _STREAM_BACKOFF_MAX)
+            node = events.node
+            await read(events)
         except Exception as error:  # noqa: BLE001
             fail(listed, error)
 
@@ -795,8 +782,6 @@ class _StreamPool:
     def __init__(self, nodes: _Nodes, http: httpx.AsyncClient) -> None:
         self._nodes, self._http = nodes, http
         self._all: list[_Stream] = []
-        # Once a list was served, a gateway's 404 is an outage and no sign of an old node.
-        self.was_list_served = False
 
     def add(self, subscription: _Subscription) -> None:
         streams = self._streams()
@@ -1090,7 +1075,7 @@ class AsyncPlimsoll:
 
     async def query(self, name: str, arguments: object = None, mode: str = "strict") -> Any:
         """Runs a query function, and returns its output."""
-        path = _query_path("query", name, arguments, mode=mode)
+        path = _query_path(name, arguments, mode)
         try:
             return (await self._fetch("GET", path, "output"))["output"]
         except Failed as failed:

@@ -82,12 +82,9 @@ class Proxy:
 
 
 class Gateway:
-    """Forwards to a port while it is up, and notes the requests for live queries.
+    """Forwards to a port while it is up, and notes the requests for live queries."""
 
-    Without `takes_lists` the node answers `POST /v1/live` as one of 0.3.0 does, with 404.
-    """
-
-    def __init__(self, port: int, takes_lists: bool = True) -> None:
+    def __init__(self, port: int) -> None:
         self.is_up = True
         # The connections that it has closed while it was down.
         self.dropped = 0
@@ -98,7 +95,7 @@ class Gateway:
         self.moved: dict[bytes, int] = {}
         # With so many streams open, it refuses a further list as a node at its limit does.
         self.streams_max = math.inf
-        self._port, self._takes_lists = port, takes_lists
+        self._port = port
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.url = f"http://127.0.0.1:{self._listener.getsockname()[1]}"
         threading.Thread(target=self._accept, daemon=True).start()
@@ -110,7 +107,7 @@ class Gateway:
 
     def subscriptions(self) -> list[int]:
         """How many each open stream has."""
-        return [max(1, sent.count(b'"query"')) for sent in list(self.streams.values())]
+        return [sent.count(b'"query"') for sent in list(self.streams.values())]
 
     def _accept(self) -> None:
         with suppress(OSError):
@@ -139,8 +136,7 @@ class Gateway:
                         client.sendall(data)
                     else:
                         request += data
-                        hidden = data.replace(b"POST /v1/live ", b"POST /v1/none ")
-                        node.sendall(data if self._takes_lists else hidden)
+                        node.sendall(data)
             self.dropped += 1
         self.streams.pop(client, None)
 

@@ -5,7 +5,6 @@ import shutil
 import subprocess
 from contextlib import ExitStack, closing
 
-import pytest
 from cluster import eventually, run
 from conftest import CLIENTS
 from faults import Fault, Gateway, Proxy, Scripted
@@ -69,10 +68,7 @@ def until(label, **fields):
     return "until", label, fields
 
 
-@pytest.mark.parametrize("takes_lists", [True, False])
-def test_subscriptions_share_a_stream_outlast_aborts_and_end_alone(
-    client, shop, prefix, takes_lists
-):
+def test_subscriptions_share_a_stream_outlast_aborts_and_end_alone(client, shop, prefix):
     names = [f"{prefix}{n}" for n in range(8)]
     calls = [subscribe(name, name) for name in names]
     calls += [subscribe("wrong", 7), until("wrong", status=400, connected=False)]
@@ -82,10 +78,10 @@ def test_subscriptions_share_a_stream_outlast_aborts_and_end_alone(
     # After the list has changed, the next update is a new result.
     calls += [("stop", names[0]), subscribe("late", names[0]), until("late", output=1)]
     calls += [("put", prefix, "changed"), until(names[1], output=2)]
-    with closing(Gateway(shop.ports[0], takes_lists)) as gateway:
+    with closing(Gateway(shop.ports[0])) as gateway:
         client.start([([gateway.url], calls)])
         eventually(lambda: shop.request(0, "GET", "/v1/kv/" + prefix)[0] == 200, "a new list")
-        eventually(lambda: gateway.subscriptions() == ([8] if takes_lists else [1] * 8), "streams")
+        eventually(lambda: gateway.subscriptions() == [8], "streams")
         shop.request(0, "POST", "/v1/call/place", json.dumps(place(order(names[1], 2))[1]).encode())
         [results] = client.finish()
         assert not [result for result in results if "error" in result]
@@ -126,6 +122,17 @@ def test_only_the_first_connection_of_a_stream_has_a_deadline(client):
             break
     assert [change["cursor"] for change in watched["value"]] == ["1", "2"]
     assert outputs["value"] == [1, 2]
+
+
+def test_a_subscription_outlasts_a_gateway_without_a_route_and_ends_at_a_nodes_404(client):
+    live = "live", "total", {}, []
+    event = 'id: 1\ndata: {"subscription": 0, "output": 1}\n\n'
+    with Scripted((404, "no such route"), (405, ""), (200, event)) as gateway:
+        assert client.values([gateway.url], live) == [[1]]
+        assert all(b"subscriptions" in body for _, body in gateway.requests)
+    with Scripted((404, {"reason": "no such route"}), (200, event)) as node:
+        [result] = client.results([node.url], live)
+    assert (result["status"], result["message"]) == (404, "no such route")
 
 
 def test_a_subscription_that_a_node_refuses_for_now_moves_to_the_next(client, shop, prefix):

@@ -26,7 +26,6 @@ function streamsMax(subscriptions: number): number {
 }
 
 export class StreamPool implements Pool {
-  wasListServed = false;
   readonly #link: Link;
   #all: Stream[] = [];
   #headers: string | undefined;

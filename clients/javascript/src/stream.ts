@@ -4,7 +4,7 @@ import { EventReader } from "./events.js";
 import { parse } from "./json.js";
 import { Failed } from "./plimsoll.js";
 import { BACKOFF_MIN_MS } from "./race.js";
-import { failureOf, isFinal, isUnrouted } from "./responses.js";
+import { failureOf, isFinal } from "./responses.js";
 import type { Said, Subscription } from "./subscription.js";
 
 /** What a node takes in one list, and a size well within its limit for a body. */
@@ -33,8 +33,6 @@ export interface Link {
 
 /** What the streams of a client have in common. */
 export interface Pool {
-  /** Once a list was served, a gateway's 404 is an outage and no sign of an old node. */
-  wasListServed: boolean;
   /** The nodes are busy, perhaps because they take no more streams. */
   onStreamRefused(stream: Stream): void;
   /** A node cannot serve a subscription for now, perhaps because it takes no more. */
@@ -184,27 +182,18 @@ export class Stream {
     const body = `{"subscriptions":[${list.map(({ item }) => item).join()}]}`;
     try {
       const { node, reader } = await this.#link.race((node, attempt) => this.#connect(node, body, attempt), signal);
-      if (reader) await this.#read(node, reader, signal, ({ subscription }) => list[subscription ?? -1]);
-      else await Promise.all(list.map((subscription) => this.#readAlone(node, subscription, signal)));
+      await this.#read(node, reader, list, signal);
     } catch (error) {
       this.#fail(list, this.#link.failure(error), signal);
     }
   }
 
-  /** There is no reader if the node takes no lists, as those of 0.3.0, or a gateway has no route for them. */
-  async #connect(node: string, body: string, signal: AbortSignal): Promise<{ node: string; reader?: EventReader }> {
+  async #connect(node: string, body: string, signal: AbortSignal): Promise<{ node: string; reader: EventReader }> {
     try {
       const headers = { "Content-Type": "application/json" };
       const response = await this.#link.fetch(node + "/v1/live", { method: "POST", body, headers, signal });
-      if (response.ok) {
-        const reader = await EventReader.open(response);
-        this.#pool.wasListServed = true;
-        return { node, reader };
-      }
-      const failed = await failureOf(response);
-      const isOutage = this.#pool.wasListServed && isUnrouted(failed);
-      if ((failed.status === 404 || failed.status === 405) && !isOutage) return { node };
-      throw failed;
+      if (!response.ok) throw await failureOf(response);
+      return { node, reader: await EventReader.open(response) };
     } catch (error) {
       if (!signal.aborted && !isFinal(error)) this.#onAttemptFailed(this.#link.failure(error));
       throw error;
@@ -221,23 +210,8 @@ export class Stream {
     if (isRefusal && ++this.#refusals >= REFUSALS_MAX) this.#pool.onStreamRefused(this);
   }
 
-  async #readAlone(node: string, subscription: Subscription, signal: AbortSignal): Promise<void> {
-    try {
-      const response = await this.#link.fetch(node + subscription.path, { signal });
-      if (!response.ok) throw await failureOf(response);
-      await this.#read(node, await EventReader.open(response), signal, () => subscription);
-    } catch (error) {
-      this.#fail([subscription], this.#link.failure(error), signal, node);
-    }
-  }
-
   /** Delivers events, and throws why no more come. */
-  async #read(
-    node: string,
-    reader: EventReader,
-    signal: AbortSignal,
-    addressee: (said: Said) => Subscription | undefined,
-  ): Promise<never> {
+  async #read(node: string, reader: EventReader, list: readonly Subscription[], signal: AbortSignal): Promise<never> {
     let failure = new Failed(null, { reason: `the connection to ${node} was lost` });
     for await (const { event, data } of reader.events(signal)) {
       if (!data) continue;
@@ -246,7 +220,7 @@ export class Stream {
         failure = new Failed(said.status ?? null, said);
         break;
       }
-      const subscription = addressee(said);
+      const subscription = list[said.subscription ?? -1];
       if (!subscription) continue;
       if (!this.#list.has(subscription)) {
         this.#waste(data.length);

@@ -7,9 +7,8 @@ import { isFinal } from "./responses.js";
 export type Said = Answer & { subscription?: number; status?: number; at?: string };
 
 export class Subscription {
-  /** Its entry in the list, and its path at a node that takes no lists. */
+  /** Its entry in the list. */
   readonly item: string;
-  readonly path: string;
   update: Update = { output: undefined, error: undefined, at: undefined, isConnected: false };
   /** Why the last attempt to serve it has failed. */
   failure: Failed | undefined;
@@ -24,7 +23,6 @@ export class Subscription {
   constructor(name: string, args: unknown, notify: () => void) {
     const text = stringify(args) ?? "{}";
     this.item = `{"query":${JSON.stringify(name)},"arguments":${text}}`;
-    this.path = `/v1/live/${encodeURIComponent(name)}?args=${encodeURIComponent(text)}`;
     this.#notify = notify;
   }
 

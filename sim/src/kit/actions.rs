@@ -25,8 +25,6 @@ use crate::client::{Ask, End, Ending, Event, Next, Reply, Script};
 const SLOTS: usize = 16;
 /// The share of turns before which the worker crashes, and another one begins.
 const CRASHES: f64 = 0.002;
-/// The share of probes that fail, so that the worker goes on with the steps of level 5.
-const FAILED_PROBES: f64 = 0.3;
 /// The share of attempts that time out although they have run.
 const TIMEOUTS: f64 = 0.25;
 /// The longest delays of a result in microseconds: usually, and after a timeout. The second exceeds
@@ -168,8 +166,6 @@ pub(super) struct WorkerTurn {
     pub(super) registry: std::sync::Arc<Registry>,
     pub(super) submit: Submit,
     pub(super) random: Stream,
-    /// Whether the look of this turn is followed by a probe.
-    pub(super) probes: bool,
     pub(super) submitted: Option<(Option<Ticket>, Box<dyn Script>)>,
 }
 
@@ -184,8 +180,7 @@ impl WorkerTurn {
                 reply: Reply::Rows { at, answer },
                 ..
             } => {
-                let has_short_leases = self.probes && !self.random.chance(FAILED_PROBES);
-                let survey = Survey::new(at, at.unix_millis(), answer, has_short_leases);
+                let survey = Survey::new(at, at.unix_millis(), answer);
                 process.worker.on_survey(&self.registry, now, 0, Ok(survey));
             }
             Event::Replied { .. } => {
@@ -198,7 +193,6 @@ impl WorkerTurn {
         process.advance(&self.mock, &self.registry, &mut self.random);
         let ready = process.take_ready();
         if let Some(look) = process.look.take_if(|_| ready.is_none() && may_look) {
-            self.probes = look.probes;
             return Ok(Next::Ask(Ask::Read {
                 mode: ReadMode::Strict,
                 query: look.query,

@@ -188,7 +188,6 @@ impl KitScripts {
                         let stages = setting.open(encode(step), random);
                         Box::new(InStages { stages, setting, seen })
                     }),
-                    probes: false,
                     random: Seed(random.bits()).stream("kit.worker"),
                     submitted: None,
                 }));

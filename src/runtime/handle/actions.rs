@@ -43,7 +43,6 @@ struct Served<S> {
     terms: Terms,
     thunk: ThunkId,
     submit: fn(Plimsoll, Step) -> Compiled<'static, Submitted>,
-    probe: fn(Plimsoll) -> Compiled<'static, bool>,
     attempt: fn(Arc<S>, Lease) -> Compiled<'static, Report>,
 }
 
@@ -91,7 +90,6 @@ impl<S: Send + Sync + 'static> ActionWorker<S> {
             terms: Terms::of::<A>(),
             thunk: ThunkId::of::<StepOf<A>>(),
             submit: |database, step| Box::pin(submit::<A>(database, step)),
-            probe: |database| Box::pin(probe::<A>(database)),
             attempt: |state, lease| Box::pin(attempt::<A>(state, lease)),
         });
         self
@@ -173,8 +171,7 @@ impl<S: Send + Sync + 'static> ActionWorker<S> {
         let database = self.database.clone();
         match task {
             Task::Look { action, look } => {
-                let probe = self.actions[action].probe;
-                tasks.spawn(async move { Ended::Look(action, survey(database, look, probe).await) });
+                tasks.spawn(async move { Ended::Look(action, survey(database, look).await) });
             }
             Task::Submit {
                 ticket,
@@ -231,7 +228,7 @@ fn is_denial(refusal: &Refusal) -> bool {
     matches!(refusal, Refusal::NotAllowed { .. } | Refusal::OutOfScope { .. })
 }
 
-async fn survey(database: Plimsoll, look: Look, probe: fn(Plimsoll) -> Compiled<'static, bool>) -> Answered<Survey> {
+async fn survey(database: Plimsoll, look: Look) -> Answered<Survey> {
     if let Some((after, longest)) = look.wait {
         let _ = timeout(longest, changed(&database, &look, after)).await;
     }
@@ -245,8 +242,7 @@ async fn survey(database: Plimsoll, look: Look, probe: fn(Plimsoll) -> Compiled<
         }
         Err(error) => return Ok(Err(Setback::Passing(error.to_string()))),
     };
-    let has_short_leases = look.probes && probe(database.clone()).await;
-    Ok(Ok(Survey::new(rows.at, shared.now_ms(), rows.answer, has_short_leases)))
+    Ok(Ok(Survey::new(rows.at, shared.now_ms(), rows.answer)))
 }
 
 /// Waits until the queue has changed.
@@ -260,11 +256,6 @@ async fn changed(database: &Plimsoll, look: &Look, after: Hlc) {
             Err(_) => return sleep(RETRY_PAUSE).await,
         }
     }
-}
-
-async fn probe<A: Action>(database: Plimsoll) -> bool {
-    let tried = database.dry_run(&StepOf::<A>::from(Step::probe())).await;
-    tried.is_ok_and(|tried| tried.outcome.is_ok())
 }
 
 async fn submit<A: Action>(database: Plimsoll, step: Step) -> Submitted {

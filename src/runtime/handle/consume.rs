@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use plimsoll_engine::internal::feeds::{
-    Advance, Advanced, Consumer, Consuming, FeedName, GroupAdvance, GroupAdvanced, RawBatch, Step, lacks_group_advance,
-    outline_of, read_row, table_of,
+    Advance, Advanced, Consumer, Consuming, FeedName, GroupAdvance, GroupAdvanced, RawBatch, Step, outline_of,
+    read_row, table_of,
 };
 use serde::de::DeserializeOwned;
 use tokio::time::sleep;
@@ -209,36 +209,24 @@ fn poll<'a>(database: &'a Plimsoll, consumer: &'a mut Consumer) -> Compiled<'a, 
     })
 }
 
-/// Submits a consumer's transaction, in each group by itself if the cluster can do that. Also
-/// returns when it has reached all of them.
+/// Submits a consumer's transaction, in each group by itself. Also returns when it has reached all
+/// of them.
 async fn advance(database: &Plimsoll, advance: Advance) -> Result<(Advanced, Timestamp), SubmitError> {
-    if let Some(first) = advance.by_group()
-        && let Some((GroupAdvanced { advanced, further }, at)) = submit_in_group(database, &first).await?
-    {
-        let last = pass_on(database, &further).await?;
-        return Ok((advanced, last.unwrap_or(at)));
-    }
-    let committed = database.submit(&advance).await?;
-    Ok((committed.output, committed.timestamp))
+    let Some(first) = advance.by_group() else {
+        let committed = database.submit(&advance).await?;
+        return Ok((committed.output, committed.timestamp));
+    };
+    let committed = database.submit(&first).await?;
+    let GroupAdvanced { advanced, further } = committed.output;
+    let last = pass_on(database, &further).await?;
+    Ok((advanced, last.unwrap_or(committed.timestamp)))
 }
 
 /// Returns the last of their timestamps.
 async fn pass_on(database: &Plimsoll, further: &[GroupAdvance]) -> Result<Option<Timestamp>, SubmitError> {
     let mut last = None;
-    for submitted in join_all(further.iter().map(|one| submit_in_group(database, one))).await {
-        last = last.max(submitted?.map(|(_, at)| at));
+    for submitted in join_all(further.iter().map(|one| database.submit(one))).await {
+        last = last.max(Some(submitted?.timestamp));
     }
     Ok(last)
-}
-
-/// Returns `None` if the cluster is below the level of such transactions.
-async fn submit_in_group(
-    database: &Plimsoll,
-    one: &GroupAdvance,
-) -> Result<Option<(GroupAdvanced, Timestamp)>, SubmitError> {
-    match database.submit(one).await {
-        Ok(committed) => Ok(Some((committed.output, committed.timestamp))),
-        Err(SubmitError::Refused(refusal)) if lacks_group_advance(&refusal) => Ok(None),
-        Err(error) => Err(error),
-    }
 }

@@ -37,6 +37,9 @@ pub const LEASED_BYTES_MAX: usize = OUTPUT_BYTES_MAX / 2;
 const PASSED_BYTES_MAX: usize = EVALUATION_COST_MAX as usize / 4;
 
 /// What a worker submits. It is logged by position, so it can only get further variants at the end.
+///
+/// Workers of this release submit none of the first three. Logs hold them, and a worker of 0.5.0
+/// uses them until it has learnt the cluster's level.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Step {
     /// Begins an attempt at each of these actions that is due, with a full lease.
@@ -69,12 +72,6 @@ pub enum Step {
 }
 
 impl Step {
-    /// A step whose dry run succeeds only from level 6 on. It must not be submitted before that,
-    /// because members of 0.4.0 cannot read it.
-    pub fn probe() -> Self {
-        Self::Renew(Vec::new())
-    }
-
     /// Whether it begins attempts.
     pub fn is_lease(&self) -> bool {
         matches!(self, Self::Lease(_) | Self::Take { .. })

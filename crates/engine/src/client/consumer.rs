@@ -34,10 +34,10 @@ const KEYS_BYTES_MAX: usize = 128 << 10;
 pub enum Step {
     /// Reads the first page of this, for [`Consumer::on_page`].
     Read(ReadMode, Query),
-    /// Submits this, [by group](Advance::by_group) if the cluster can, for
+    /// Submits this, [by group](Advance::by_group) if there are several, for
     /// [`Consumer::on_advanced`].
     Submit(Advance),
-    /// Submits these side by side, unless the cluster lacks their thunk, and looks again later.
+    /// Submits these side by side, and looks again later.
     CatchUp(Vec<GroupAdvance>),
     /// Waits, and looks again.
     Wait(Duration),

@@ -10,8 +10,7 @@ pub use plimsoll_core::feed::{Advance, Advanced, FeedName, GroupAdvance, GroupAd
 use plimsoll_core::key::{Key, KeyRange, Value};
 use plimsoll_core::role::Scope;
 use plimsoll_core::table::{Feed, FeedMark, RowError, Table, range_of};
-use plimsoll_core::thunk::{Registry, Thunk};
-use plimsoll_protocol::Refusal;
+use plimsoll_core::thunk::Registry;
 
 /// A handle that drives consumers. Only `Plimsoll` implements this.
 pub trait Consuming<E> {
@@ -37,13 +36,6 @@ pub fn key_type_of(registry: &Registry, name: &FeedName) -> Vec<u8> {
 /// Whether the value of its [`FeedName::states_key`] has this feed.
 pub fn is_among(name: &FeedName, states: &Value) -> bool {
     plimsoll_core::feed::states_in(Some(states)).contains_key(&name.feed)
-}
-
-/// Whether a refusal says that the cluster is below the level of a [`GroupAdvance`], or that the
-/// node runs an earlier release.
-pub fn lacks_group_advance(refusal: &Refusal) -> bool {
-    matches!(refusal, Refusal::Lacking { .. } | Refusal::NotAdmitted { .. })
-        && refusal.to_string().contains(GroupAdvance::NAME)
 }
 
 /// A table that decodes the rows of a feed.

@@ -131,7 +131,6 @@ struct Request {
     candidates: Vec<ActionId>,
     count: usize,
     company: Company,
-    is_short: bool,
     sent: Monotonic,
 }
 
@@ -147,9 +146,6 @@ pub struct Worker {
     /// When each renewal that is under way was sent.
     renewals: BTreeMap<Ticket, Monotonic>,
     tasks: Vec<Task>,
-    /// Whether the cluster is known to be at level 6.
-    has_short_leases: bool,
-    probe_at: Monotonic,
     renew_at: Monotonic,
     /// The queue that is served first next time.
     first: usize,
@@ -179,8 +175,6 @@ impl Worker {
             requests: BTreeMap::new(),
             renewals: BTreeMap::new(),
             tasks: Vec::new(),
-            has_short_leases: false,
-            probe_at: Monotonic(0),
             renew_at: Monotonic::NEVER,
             first: 0,
             takes_lost_from: Monotonic(0),
@@ -250,13 +244,9 @@ impl Worker {
                 self.request(now, action, Company::Any, usize::MAX);
             }
         }
-        let probes = !self.has_short_leases && now >= self.probe_at;
         for action in order {
             let has_room = self.room_for(action) > 0;
-            if let Some(look) = self.queues[action].look(now, self.slots, has_room, probes) {
-                if probes {
-                    self.probe_at = now.plus(RETRY_PAUSE);
-                }
+            if let Some(look) = self.queues[action].look(now, self.slots, has_room) {
                 self.tasks.push(Task::Look { action, look });
             }
         }
@@ -320,27 +310,22 @@ impl Worker {
     /// Asks for at most `most` leases.
     fn request(&mut self, now: Monotonic, action: usize, company: Company, most: usize) {
         let mut wanted = self.room_for(action).min(most);
-        let is_short = self.has_short_leases;
         while wanted > 0
-            && let Some((candidates, count)) = self.queues[action].candidates(company).take(wanted, is_short)
+            && let Some((candidates, count)) = self.queues[action].candidates(company).take(wanted)
         {
             wanted -= count;
             self.queues[action].slots_used += count;
             self.queues[action].leases_under_way += 1;
             self.first = (action + 1) % self.queues.len();
-            let step = match is_short {
-                true => Step::Take {
-                    candidates: candidates.clone(),
-                    count: count as u32,
-                },
-                false => Step::Lease(candidates.clone()),
+            let step = Step::Take {
+                candidates: candidates.clone(),
+                count: count as u32,
             };
             let request = Request {
                 action,
                 candidates,
                 count,
                 company,
-                is_short,
                 sent: now,
             };
             let ticket = self.submit(action, step);
@@ -398,7 +383,6 @@ impl Worker {
                 return self.pause(now, action, &setback);
             }
         };
-        self.has_short_leases |= survey.has_short_leases;
         let requested = self.requests.values().flat_map(|request| &request.candidates);
         let running = self.attempts.values().filter(|attempt| attempt.returned.is_none());
         let busy = BTreeSet::from_iter(requested.copied().chain(running.map(|attempt| attempt.id)));
@@ -429,10 +413,6 @@ impl Worker {
         ticket: Ticket,
         result: Result<Vec<Lease>, Setback>,
     ) {
-        if matches!(result, Err(Setback::Lasting(_))) && !self.attempts.contains_key(&ticket) {
-            // The cause may be a cluster below level 6.
-            self.has_short_leases = false;
-        }
         if let Some(sent) = self.renewals.remove(&ticket) {
             self.on_call_ended(now, sent, result.is_ok());
         } else if let Some(request) = self.requests.remove(&ticket) {
@@ -476,7 +456,7 @@ impl Worker {
                 argument_bytes: lease.arguments.as_bytes().len(),
                 company: request.company,
                 began: now,
-                needs_renewals: request.is_short && lease.attempt < attempts_max,
+                needs_renewals: lease.attempt < attempts_max,
                 returned: None,
             };
             if attempt.needs_renewals {
@@ -517,15 +497,11 @@ impl Worker {
         let attempt = &self.attempts[&ticket];
         let returned = attempt.returned.as_ref().expect("the function has returned");
         let report = returned.report.clone();
-        let step = match returned.delivery {
-            delivery if self.has_short_leases => Step::End {
-                retry_after: report.retry_after,
-                report,
-                took: returned.at.since(attempt.began),
-                delivery,
-            },
-            Delivery::Call => Step::Finish(report),
-            Delivery::Job => Step::Defer(report),
+        let step = Step::End {
+            retry_after: report.retry_after,
+            report,
+            took: returned.at.since(attempt.began),
+            delivery: returned.delivery,
         };
         self.tasks.push(Task::Submit {
             ticket,

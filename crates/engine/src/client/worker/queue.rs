@@ -50,8 +50,6 @@ pub struct Look {
     pub watched: KeyRange,
     /// What to read.
     pub query: Query,
-    /// Whether to follow it by a dry run of [`Step::probe`](plimsoll_core::action::steps::Step::probe).
-    pub probes: bool,
 }
 
 /// The result of a [`Look`].
@@ -60,18 +58,15 @@ pub struct Survey {
     at: Hlc,
     now_ms: u64,
     answer: Answer,
-    pub(super) has_short_leases: bool,
 }
 
 impl Survey {
     /// The answer at the snapshot `at`, when the database's time is about `now_ms`.
-    /// `has_short_leases` says whether a probe has succeeded.
-    pub fn new(at: Hlc, now_ms: u64, answer: Answer, has_short_leases: bool) -> Self {
+    pub fn new(at: Hlc, now_ms: u64, answer: Answer) -> Self {
         Self {
             at,
             now_ms: now_ms.max(at.unix_millis()),
             answer,
-            has_short_leases,
         }
     }
 }
@@ -94,12 +89,9 @@ impl Candidates {
     }
 
     /// Takes the candidates of one lease from the next group, and says how many of them to ask for.
-    /// If the lease `chooses`, it gets its share of those that `wanted` leaves over.
-    pub(super) fn take(&mut self, wanted: usize, chooses: bool) -> Option<(Vec<ActionId>, usize)> {
-        let per_slot = match chooses {
-            true => self.len().checked_div(wanted)?.clamp(1, CANDIDATES_PER_SLOT),
-            false => 1,
-        };
+    /// The lease also gets its share of those that `wanted` leaves over.
+    pub(super) fn take(&mut self, wanted: usize) -> Option<(Vec<ActionId>, usize)> {
+        let per_slot = self.len().checked_div(wanted)?.clamp(1, CANDIDATES_PER_SLOT);
         let mut group = self.0.pop_front()?;
         let count = wanted.min(group.len()).min(ACTIONS_IN_LEASE_MAX);
         let taken = group.drain(..group.len().min(count * per_slot)).collect();
@@ -185,7 +177,7 @@ impl Queue {
 
     /// The next look, if one is needed. Behind a backlog it is read while leases are under way, so
     /// that no slot waits for it.
-    pub(super) fn look(&mut self, now: Monotonic, slots: usize, has_room: bool, probes: bool) -> Option<Look> {
+    pub(super) fn look(&mut self, now: Monotonic, slots: usize, has_room: bool) -> Option<Look> {
         let is_needed = match self.next_look {
             None => (has_room || self.leases_under_way > 0) && self.ordinary.len() < slots.min(self.asked / 2).max(1),
             Some(_) => has_room && self.leases_under_way == 0 && self.ordinary.is_empty(),
@@ -206,7 +198,6 @@ impl Queue {
             wait: wait.map(|(after, at)| (after, at.since(now))),
             watched,
             query,
-            probes,
         })
     }
 

@@ -10,7 +10,7 @@ use plimsoll_core::action::{Action, ActionError, Failed, Run};
 use plimsoll_core::id::TransactionId;
 use plimsoll_core::key::{Direction, Key, KeyRange};
 use plimsoll_core::record::stamp;
-use plimsoll_core::thunk::action_queue::counted_range;
+use plimsoll_core::thunk::action_queue::{counted_range, due_entry, due_range};
 use plimsoll_core::thunk::action_tally::{Tally, add_tally, tally_range};
 use plimsoll_core::thunk::{Evaluation, Level, Portion, Refuse, Thunk, View};
 use plimsoll_core::time::{Hlc, Timestamp};
@@ -96,7 +96,6 @@ struct Process {
 struct World {
     registry: Registry,
     rows: Rows,
-    level: Level,
     now_ms: u64,
     commits: u128,
     is_down: bool,
@@ -117,7 +116,6 @@ impl World {
         let mut world = Self {
             registry,
             rows: Rows(BTreeMap::new()),
-            level: Level::CURRENT,
             now_ms: 1_800_000_000_000,
             commits: 0,
             is_down: false,
@@ -151,7 +149,7 @@ impl World {
         let id = TransactionId::from_u128(self.commits);
         let admitted = admit_wrapped(&self.registry, id, &ThunkId::of::<T>(), &arguments(thunk).unwrap());
         let mut transaction = admitted.unwrap().unwrap();
-        stamp(&mut transaction, self.level);
+        stamp(&mut transaction, Level::CURRENT);
         let timestamp = Timestamp::last_at(Hlc::from_unix_millis(self.now_ms));
         let effects = self.registry.evaluate(&transaction, timestamp, &self.rows).unwrap();
         for (key, value) in effects.writes {
@@ -242,8 +240,7 @@ impl World {
                     keys: Vec::new(),
                     ranges: ranges.collect(),
                 };
-                let has_short_leases = look.probes && self.level == Level::CURRENT;
-                let survey = Survey::new(Hlc::from_unix_millis(self.now_ms), 0, answer, has_short_leases);
+                let survey = Survey::new(Hlc::from_unix_millis(self.now_ms), 0, answer);
                 let worker = &mut self.processes[index].worker;
                 worker.on_survey(&self.registry, now, action, reached.map(|()| survey));
             }
@@ -316,18 +313,34 @@ fn a_long_attempt_keeps_its_lease_through_an_outage_and_loses_it_with_its_worker
 }
 
 #[test]
-fn a_last_attempt_and_any_at_level_5_have_full_leases() {
-    for (kind, level) in [(MAIL, Level::CURRENT), (CHARGE, Level::new(5))] {
-        let mut world = World::new(&[kind], 4, 1);
-        world.level = level;
-        world.commit(&Enqueue(kind, 1, Does::Lasts(HOUR_MS)));
-        world.commit(&Enqueue(kind, 9, Does::Lasts(10)));
-        world.run(2_000);
-        world.processes = vec![world.process(7)];
-        world.run(60_000);
-        assert_eq!(world.begun.len(), 10);
-        assert!(!world.is_idle());
-    }
+fn a_last_attempt_has_a_full_lease() {
+    let mut world = World::new(&[MAIL], 4, 1);
+    world.commit(&Enqueue(MAIL, 1, Does::Lasts(HOUR_MS)));
+    world.commit(&Enqueue(MAIL, 9, Does::Lasts(10)));
+    world.run(2_000);
+    world.processes = vec![world.process(7)];
+    world.run(60_000);
+    assert_eq!(world.begun.len(), 10);
+    assert!(!world.is_idle());
+}
+
+/// It begins with full leases, until a dry run of an empty renewal has succeeded.
+#[test]
+fn what_a_worker_of_0_5_0_has_leased_is_left_to_it() {
+    let mut world = World::new(&[CHARGE], 4, 1);
+    world.commit(&Enqueue(CHARGE, 2, Does::Lasts(10)));
+    let due = world.all(&due_range("charge"), usize::MAX);
+    let ids = Vec::from_iter(due.iter().map(|(key, _)| due_entry(key).unwrap().1));
+    let submit = |world: &mut World, step| world.commit(&StepOf::<Effect<CHARGE>>::from(step));
+    let leases = submit(&mut world, Step::Lease(ids));
+    assert_eq!(leases.len(), 2);
+    assert!(submit(&mut world, Step::Renew(Vec::new())).is_empty());
+    world.run(60_000);
+    assert!(world.begun.is_empty() && !world.is_idle());
+    let report = |lease: &Lease| lease.report::<Effect<CHARGE>>(Ok(()));
+    submit(&mut world, Step::Finish(report(&leases[0])));
+    submit(&mut world, Step::Defer(report(&leases[1])));
+    assert!(world.is_idle());
 }
 
 #[test]

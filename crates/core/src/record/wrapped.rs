@@ -45,7 +45,7 @@ pub enum Keys {
     Open,
     /// Any key in these ranges, which are the scope of its client.
     OpenWithin(Vec<KeyRange>),
-    /// Its footprint, and what it touched in a dry run.
+    /// Its footprint, and what it touched in a dry run. Only logs of level 3 hold this.
     Discovered(Footprint),
     /// Any key of users, if this run of a job is due.
     Scheduled(Run),
@@ -54,7 +54,7 @@ pub enum Keys {
         group: GroupId,
         /// The scope of its client, if that has one.
         scope: Option<Vec<KeyRange>>,
-        /// The run of a job that must be due.
+        /// The run of a job that must be due. Only logs of level 3 have one here.
         run: Option<Run>,
     },
     /// The same as [`Keys::Discovered`], if this run of a job is due.
@@ -66,9 +66,12 @@ pub enum Keys {
 }
 
 impl Keys {
-    pub fn in_group(group: GroupId, run: Option<Run>) -> Self {
-        let scope = None;
-        Self::InGroup { group, scope, run }
+    pub fn in_group(group: GroupId) -> Self {
+        Self::InGroup {
+            group,
+            scope: None,
+            run: None,
+        }
     }
 
     /// Whether the footprint does not say what the thunk may touch.

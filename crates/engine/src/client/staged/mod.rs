@@ -420,7 +420,7 @@ impl Course {
             false => Keys::Declared,
             true if self.is_open(last) => Keys::Open,
             true => match self.group {
-                Some(group) => Keys::in_group(group, None),
+                Some(group) => Keys::in_group(group),
                 None => Keys::Discovered(self.discovered()),
             },
         };

@@ -10,20 +10,18 @@ mod unregistered;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use super::call::Answer;
 use super::context::{Context, id_from_seed};
 use super::messages::{DiskRoom, Work};
-use crate::client::{NotSubmitted, admit, admit_dry_run, arguments};
+use crate::client::{NotSubmitted, admit, arguments};
 use plimsoll_core::id::{GroupId, TransactionId};
 use plimsoll_core::key::Value;
 use plimsoll_core::limits::JOBS_IN_ROUND_MAX;
 use plimsoll_core::record::marks;
-use plimsoll_core::record::stamp;
 use plimsoll_core::table::deletion::DeleteLater;
 use plimsoll_core::thunk::job::{BACKDATED, Failure, Job, MAINTENANCE_PREFIX, Run};
-use plimsoll_core::thunk::{Agenda, Collect, FootprintError, Keys, Level, RunFailed, Thunk, Wrapped};
+use plimsoll_core::thunk::{Agenda, Collect, FootprintError, Keys, RunFailed, Thunk, Wrapped};
 use plimsoll_core::time::{Hlc, Monotonic, Now};
-use plimsoll_core::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_core::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_protocol::{Refusal, Reply};
 use throttle::Throttle;
 use unregistered::Unregistered;
@@ -40,9 +38,6 @@ const PAUSE_FOR_SPACE: Duration = Duration::from_millis(100);
 /// The longest sleep before a job, since the time may step meanwhile.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 
-/// A job is put off if its keys differ so often in a row from those of its dry run.
-const MISSES_MAX: u32 = 32;
-
 /// The bits of a transaction id that are neither its time nor fixed by the UUID format.
 type Mark = u64;
 
@@ -53,9 +48,6 @@ pub(crate) struct Attempt {
     job: Job,
     /// The time in its id.
     time_ms: u64,
-    /// How many attempts before it have missed a key. With groups at level 3, the first is open in
-    /// the group of the job, and the later ones have dry runs.
-    misses: u32,
 }
 
 /// What the engine does for the jobs.
@@ -63,8 +55,6 @@ pub(crate) struct Attempt {
 pub(crate) enum JobStep {
     /// Submit a run, or without an attempt a collection or the record of a failure.
     Submit(Option<Box<Attempt>>, Transaction),
-    /// Find the keys of a run, at this snapshot.
-    DryRun(Box<Attempt>, Hlc, Transaction),
     /// Ask the worker what is due.
     Ask(Work),
 }
@@ -84,11 +74,6 @@ pub(crate) struct Jobs {
     overdue: BTreeMap<GroupId, (Hlc, Monotonic)>,
     /// The groups for which this node submits although it is not their first coordinator.
     stands_in: BTreeSet<GroupId>,
-    /// The snapshot for dry runs, which covers every run that has ended.
-    settled: Hlc,
-    /// Attempts that need a dry run, and those that have had it. They count as open.
-    to_find: Vec<Attempt>,
-    found: Vec<(Attempt, Footprint)>,
     /// What is to be submitted after the present step.
     agenda: Agenda,
     failed: Vec<(String, RunFailed)>,
@@ -137,15 +122,7 @@ impl Jobs {
     }
 
     /// Takes the end of a run, or with `None` that of a collection or of the record of a failure.
-    pub(crate) fn on_reply(&mut self, mut attempt: Option<Box<Attempt>>, reply: Reply, now: Monotonic) {
-        if let (Some(_), Reply::Settled(Settlement { outcome, record, .. })) = (&attempt, &reply) {
-            self.settled = self.settled.max(record.hlc);
-            if let Some(mut attempt) = attempt.take_if(|_| matches!(outcome, Outcome::Aborted(Abort::KeyMissed { .. })))
-            {
-                attempt.misses += 1;
-                return self.to_find.push(*attempt);
-            }
-        }
+    pub(crate) fn on_reply(&mut self, attempt: Option<Box<Attempt>>, reply: Reply, now: Monotonic) {
         self.open -= 1;
         let abort = match reply {
             Reply::Settled(settlement) => match settlement.outcome {
@@ -178,30 +155,6 @@ impl Jobs {
         }
     }
 
-    /// The next attempt that gets a dry run. Those that have missed a key after one go one at a
-    /// time, because each would change the keys of the others again.
-    fn next_to_find(&mut self) -> Option<Attempt> {
-        match self.to_find.iter().rposition(|attempt| attempt.misses == 1) {
-            Some(index) => Some(self.to_find.remove(index)),
-            None => (self.open == self.to_find.len()).then(|| self.to_find.pop())?,
-        }
-    }
-
-    /// Takes the keys that the dry run of an attempt has found, or the reason why it has no result.
-    pub(crate) fn on_dry_run(&mut self, attempt: Attempt, found: Result<Footprint, Answer>, now: Monotonic) {
-        match found {
-            Ok(mut found) => {
-                found.reads.retain(|key| !key.is_system());
-                return self.found.push((attempt, found));
-            }
-            Err(Answer::Reply(Reply::Refused(refusal @ Refusal::TooLarge { .. }))) => {
-                self.fail(&attempt, &refusal, is_kept(&attempt.job))
-            }
-            Err(_) => self.pause(now),
-        }
-        self.open -= 1;
-    }
-
     fn pause(&mut self, now: Monotonic) {
         self.paused_until = now.plus(PAUSE);
         self.stands_in.clear();
@@ -232,7 +185,6 @@ impl Jobs {
         }
         let is_short_of_space = self.hold_back_for(room, now.monotonic);
         let is_throttled = self.submit_agenda(cx, time_ms, now.monotonic);
-        self.tend_attempts(cx, time_ms);
         if is_throttled && self.open == 0 {
             // Another job may become due meanwhile.
             self.paused_until = self.throttle.resumes_at.min(now.monotonic.plus(PAUSE));
@@ -304,16 +256,11 @@ impl Jobs {
             }
             let arranged = |active| cx.registry.arranged(&job.thunk(), &job.arguments, active);
             job.arguments = cx.active.as_deref().and_then(arranged).unwrap_or(job.arguments);
-            let attempt = Attempt {
-                run,
-                job,
-                time_ms,
-                misses: 0,
-            };
+            let attempt = Attempt { run, job, time_ms };
             match errors.get(&run.id).filter(|error| pause_of(cx).as_ref() == Some(error)) {
                 Some(pause) => self.fail(&attempt, pause, true),
                 None if is_batch(&attempt.job) && may_chain(cx) => self.submit_chain(cx, attempt, batches),
-                None => self.submit_run(cx, attempt, open_keys(cx, run, Some(run))),
+                None => self.submit_run(cx, attempt, Keys::Scheduled(run)),
             }
         }
         is_throttled
@@ -323,56 +270,17 @@ impl Jobs {
     /// `jobs`. Each names the time at which the one before it leaves the job, so those behind a
     /// failed or skipped one do nothing.
     fn submit_chain(&mut self, cx: &Context, first: Attempt, jobs: usize) {
-        let Attempt {
-            mut run, job, time_ms, ..
-        } = first;
+        let Attempt { mut run, job, time_ms } = first;
         let mut due = run.due.max(Hlc::from_unix_millis(time_ms).minus(BACKDATED));
         for _ in 0..self.throttle.window().div_ceil(jobs) {
-            let (job, open, misses) = (job.clone(), self.open, 0);
+            let (job, open) = (job.clone(), self.open);
             due = due.next();
-            self.submit_run(
-                cx,
-                Attempt {
-                    run,
-                    job,
-                    time_ms,
-                    misses,
-                },
-                Keys::Batch(run, due),
-            );
+            self.submit_run(cx, Attempt { run, job, time_ms }, Keys::Batch(run, due));
             if self.open == open {
                 return;
             }
             self.throttle.on_chained(id_of(run, false, time_ms));
             run.due = due;
-        }
-    }
-
-    /// Begins the dry runs that are needed, and submits the attempts that have had theirs.
-    fn tend_attempts(&mut self, cx: &Context, time_ms: u64) {
-        while let Some(mut attempt) = self.next_to_find() {
-            attempt.time_ms = time_ms.max(attempt.time_ms + 1);
-            let (id, job) = (id_of(attempt.run, false, attempt.time_ms), &attempt.job);
-            match admit_dry_run(&cx.registry, id, (&job.thunk(), &job.arguments), true) {
-                // Without groups the thunk itself has given that reason, and would give it again.
-                _ if attempt.misses > MISSES_MAX || !cx.host.is_divided => {
-                    self.open -= 1;
-                    let error = format!("key discovery failed after {} attempts", attempt.misses);
-                    self.fail(&attempt, &error, cx.host.is_divided);
-                }
-                Ok(mut transaction) => {
-                    stamp(&mut transaction, cx.level());
-                    self.steps
-                        .push(JobStep::DryRun(Box::new(attempt), self.settled, transaction));
-                }
-                Err(_) => self.found.push((attempt, Footprint::new())),
-            }
-        }
-        while let Some((attempt, found)) = self.found.pop() {
-            self.open -= 1;
-            let (run, id) = (attempt.run, attempt.run.id);
-            let found = found.write_all([id.job_key(), id.failure_key(), attempt.job.needed_key(id)]);
-            self.submit_run(cx, attempt, Keys::DiscoveredRun(found, run));
         }
     }
 
@@ -384,7 +292,7 @@ impl Jobs {
                 ThunkId::of::<RunFailed>(),
                 arguments(&failed).expect("an error is short"),
             );
-            let keys = open_keys(cx, failed.run, None);
+            let keys = keys_of_failure(cx, failed.run);
             self.submit_builtin(admit_wrapped(cx, id_of(failed.run, true, time_ms), call, keys), now);
         }
     }
@@ -397,7 +305,7 @@ impl Jobs {
         (time, now): (Hlc, Monotonic),
         has_capacity: impl Fn(GroupId) -> bool,
     ) -> Monotonic {
-        let Some(rank) = rank_in(cx, group).filter(|_| cx.level() >= Level::JOBS) else {
+        let Some(rank) = rank_in(cx, group) else {
             return Monotonic::NEVER;
         };
         if time <= due {
@@ -461,7 +369,7 @@ fn is_batch(job: &Job) -> bool {
 /// Whether several batches of one job are submitted at once, because each would mostly wait for the
 /// network. With groups, a batch needs the claims that a dry run finds after the one before it.
 fn may_chain(cx: &Context) -> bool {
-    cx.level() >= Level::CHAINED_BATCHES && !cx.root.standing_lead().is_zero() && !cx.host.is_divided
+    !cx.root.standing_lead().is_zero() && !cx.host.is_divided
 }
 
 /// The position of this node among those that submit the jobs of a group, if it is one of them.
@@ -477,15 +385,14 @@ fn rank_in(cx: &Context, group: GroupId) -> Option<usize> {
 /// The error of a job whose run was skipped, in a cluster that skips unaided. As long as this is
 /// its last error, the job is put off without running, or it would crash the nodes again.
 fn pause_of(cx: &Context) -> Option<String> {
-    let build = cx.active_build().filter(|_| cx.level() >= Level::TRUST)?;
-    Some(Failure::pause(build))
+    cx.active_build().map(Failure::pause)
 }
 
-/// The keys of a transaction that may touch the rows of this run's job, and all beside them.
-fn open_keys(cx: &Context, of: Run, run: Option<Run>) -> Keys {
-    match cx.host.is_divided && (run.is_none() || cx.level() < Level::CLAIMS) {
-        true => Keys::in_group(cx.host.layout().map().owner(&of.id.job_key()), run),
-        false => run.map_or(Keys::Open, Keys::Scheduled),
+/// The keys for recording the failure of a run, which touches only rows beside those of its job.
+fn keys_of_failure(cx: &Context, run: Run) -> Keys {
+    match cx.host.is_divided {
+        true => Keys::in_group(cx.host.layout().map().owner(&run.id.job_key())),
+        false => Keys::Open,
     }
 }
 
@@ -573,7 +480,6 @@ mod tests {
             run,
             job,
             time_ms: 1_000,
-            misses: 0,
         };
         let skipped = Settlement {
             record: at(2),

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use crate::engine::call::{Answer, Caller, Tried};
 use crate::engine::context::Context;
-use crate::engine::jobs::Attempt;
 use crate::engine::messages::{Effect, Question};
 use crate::engine::quota::ledger::{AnswerLedger, HeldBytes};
 use crate::engine::state::dry_run::DryRunRequest;
@@ -27,8 +26,6 @@ const LARGE_BYTES: usize = 16 << 10;
 #[derive(Debug)]
 pub(crate) enum Asker<C> {
     Caller(C),
-    /// The run of a job whose keys lie in several groups, at level 3.
-    Job(Box<Attempt>),
     /// The transaction of this request, for its claims.
     Claims(RequestId),
 }
@@ -74,9 +71,10 @@ impl<C: Caller> Trials<C> {
         let near = cx.host.nodes().filter(is_up).min_by_key(|(_, node)| !node.is_member());
         let near = near.map_or(GroupId::FIRST, |(group, _)| group);
         let mut trial = Trial::new((at, request), near, groups_at(cx, at, now), cx.host.layout().map());
-        trial.is_of_engine = !matches!(asker, Asker::Caller(_));
-        trial.advises_at =
-            matches!(asker, Asker::Claims(_)).then(|| Hlc::from_unix_millis(cx.root.time(now).unix_millis()).max(at));
+        if matches!(asker, Asker::Claims(_)) {
+            trial.is_of_engine = true;
+            trial.advises_at = Some(Hlc::from_unix_millis(cx.root.time(now).unix_millis()).max(at));
+        }
         let ended = self.advance(cx, asker, trial, effects);
         assert!(ended.is_none(), "a trial that has not run has exceeded no limit");
     }

@@ -86,9 +86,6 @@ impl<C: Caller> Engine<C> {
         for next in self.jobs.tend(cx, now, room, has_capacity) {
             match next {
                 JobStep::Submit(attempt, transaction) => self.submit(Waiting::Job(attempt), transaction),
-                JobStep::DryRun(attempt, at, transaction) => {
-                    self.begin_trial(step, Asker::Job(attempt), (at, transaction))
-                }
                 JobStep::Ask(work) => step.emit(Effect::Work(work)),
             }
         }
@@ -121,7 +118,6 @@ impl<C: Caller> Engine<C> {
                 let answer = result.map(|tried| dry_run_answer(&self.callers.answers, caller.share(), Ok(tried)));
                 step.answer(caller, answer.unwrap_or_else(|refusal| refusal));
             }
-            Asker::Job(attempt) => self.jobs.on_dry_run(*attempt, result.map(touched), step.now.monotonic),
             Asker::Claims(request) => {
                 if let Some(reply) = self
                     .admission

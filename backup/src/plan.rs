@@ -5,38 +5,36 @@ use std::collections::BTreeSet;
 use futures_util::{StreamExt, TryStreamExt};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll_engine::executor::KeyChange;
-use plimsoll_engine::internal::FENCED;
 
 use crate::archive::{Archive, OBJECTS_AT_ONCE};
 use crate::coverage::{Coverage, Covered, Entries, span_of};
 use crate::error::BackupError;
 
 impl Archive {
-    /// Returns sound objects for a moment, and that moment. `marker` is that of an interrupted
-    /// restore, whose moment is the default.
-    pub(crate) async fn plan(&self, marker: Option<&str>, asked: Option<Hlc>) -> Result<(Covered, Hlc), BackupError> {
+    /// Returns sound objects for a moment, and that moment. `interrupted` names the base and the
+    /// moment of an interrupted restore, which is the default moment if this archive has that base.
+    pub(crate) async fn plan(
+        &self,
+        interrupted: Option<&str>,
+        asked: Option<Hlc>,
+    ) -> Result<(Covered, Hlc), BackupError> {
         let mut coverage = Coverage::read(self).await?;
-        let fenced = marker.and_then(|marker| Some(marker.strip_prefix(FENCED)?.split_once(' ')?.1));
-        let asked = asked.or_else(|| Some(continued(&coverage.covered(), fenced?, None).ok()?.1));
+        let asked = asked.or_else(|| moment_of(&coverage.covered(), interrupted?));
         let (latest, mut verified, mut damage) = (coverage.latest(), BTreeSet::new(), None);
-        let unfenced = marker.filter(|_| fenced.is_none());
         loop {
             let covered = coverage.covered();
-            let chosen = match unfenced {
-                Some(marker) => continued(&covered, marker, asked),
-                None => choose(&covered, asked).ok_or_else(|| BackupError::NotCovered {
-                    place: self.place(),
-                    at: asked,
-                    covered: covered.iter().map(|one| (one.from, one.upto())).collect(),
-                }),
-            };
+            let chosen = choose(&covered, asked).ok_or_else(|| BackupError::NotCovered {
+                place: self.place(),
+                at: asked,
+                covered: covered.iter().map(|one| (one.from, one.upto())).collect(),
+            });
             let (mut plan, at) = match chosen {
                 Ok((plan, at)) => (plan.clone(), at),
                 Err(error) => return Err(damage.unwrap_or(error)),
             };
             plan.changes.retain(|span| span.after < Timestamp::last_at(at));
             let error = match self.verify_plan(&plan, &mut verified).await {
-                Ok(()) if asked.is_none() && unfenced.is_none() && at < latest => {
+                Ok(()) if asked.is_none() && at < latest => {
                     return Err(BackupError::Incomplete {
                         place: self.place(),
                         last: at,
@@ -85,21 +83,10 @@ fn choose(covered: &[Covered], at: Option<Hlc>) -> Option<(&Covered, Hlc)> {
     Some((found, at.unwrap_or(found.upto())))
 }
 
-/// Finds the base and the moment of a restore that was interrupted. With others, keys that it has
-/// written might stay.
-fn continued<'a>(covered: &'a [Covered], marker: &str, at: Option<Hlc>) -> Result<(&'a Covered, Hlc), BackupError> {
-    let (base, moment) = marker.split_once(' ').unwrap_or_default();
-    if at.is_some_and(|at| at.to_string() != moment) {
-        let why = format!(
-            "a restore to {moment} was interrupted; run it again for that time, or restore into a new database"
-        );
-        return Err(BackupError::NotEmpty(why));
-    }
-    let moment = moment.parse::<Hlc>().ok();
-    let serves = |one: &&Covered, at| one.bases[0].begun.to_string() == base && one.from <= at && at <= one.upto();
-    let found = moment.and_then(|at| Some((covered.iter().find(|one| serves(one, at))?, at)));
-    found.ok_or_else(|| {
-        let why = "a restore from another archive was interrupted: run that one again, or restore into a new database";
-        BackupError::NotEmpty(why.to_owned())
-    })
+/// The moment of an interrupted restore, if it was reading one of these backups.
+fn moment_of(covered: &[Covered], interrupted: &str) -> Option<Hlc> {
+    let (base, moment) = interrupted.split_once(' ')?;
+    let at = moment.parse::<Hlc>().ok()?;
+    let serves = |one: &Covered| one.bases[0].begun.to_string() == base && one.from <= at && at <= one.upto();
+    covered.iter().any(serves).then_some(at)
 }

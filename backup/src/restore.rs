@@ -4,19 +4,18 @@ use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
 
 use futures_util::{Stream, TryStreamExt};
-use plimsoll::Refusal;
 use plimsoll::id::GroupId;
 use plimsoll::key::{Key, Value};
-use plimsoll::runtime::{Plimsoll, SubmitError};
+use plimsoll::runtime::Plimsoll;
 use plimsoll::time::Hlc;
 use plimsoll_core::codec::DecodeError;
 use plimsoll_engine::executor::KeyChange;
-use plimsoll_engine::internal::{FENCED, OwnTable};
+use plimsoll_engine::internal::OwnTable;
 
 use crate::archive::Archive;
 use crate::coverage::{Base, Entries, bytes_of, name_of_changes, name_of_index, name_of_part};
 use crate::error::BackupError;
-use crate::target::{KEYS, RESTORING, Target, check_empty, refuse_earlier_ids};
+use crate::target::{KEYS, RESTORING, Target, check_empty, interrupted_plan, refuse_earlier_ids};
 use crate::tasks::Tasks;
 
 /// About how many bytes one transaction has at most.
@@ -51,9 +50,8 @@ impl Archive {
     /// See [`BackupError`]. After [`BackupError::NotEmpty`], [`BackupError::NotCovered`] and
     /// [`BackupError::Incomplete`] nothing was written.
     pub async fn restore(&self, database: &Plimsoll, at: Option<Hlc>) -> Result<Restored, BackupError> {
-        let marker = database.get(RESTORING).await?;
-        let marker = marker.map(|marker| String::from_utf8_lossy(marker.as_bytes()).into_owned());
-        if marker.is_none()
+        let interrupted = interrupted_plan(database).await?;
+        if interrupted.is_none()
             && let Err(error) = check_empty(database).await
         {
             // A moment that the archive lacks is named first. Verifying one that it has takes long.
@@ -62,10 +60,9 @@ impl Archive {
             }
             return Err(error);
         }
-        let (plan, at) = self.plan(marker.as_deref(), at).await?;
+        let (plan, at) = self.plan(interrupted.as_deref(), at).await?;
         refuse_earlier_ids(database).await?;
-        let may_fence = marker.is_none_or(|marker| marker.starts_with(FENCED));
-        let target = Target::begin(database, format!("{} {at}", plan.bases[0].begun), may_fence).await?;
+        let target = Target::begin(database, format!("{} {at}", plan.bases[0].begun)).await?;
         let mut rows = Rows::new(&target);
         let mut base = Reader::new(self, &plan.bases);
         while let Some((key, value)) = base.next().await? {
@@ -89,13 +86,8 @@ impl Archive {
 /// refused, `table_ready` says why, and the rows are there for the program that wrote them.
 async fn declare_tables(database: &Plimsoll) {
     for table in database.registry().tables() {
-        let submit = |(thunk, arguments)| database.submit_encoded(database.next_id(), thunk, arguments);
-        let [present, former] = OwnTable { table, build: 0 }.declarations(None);
-        let declared = match submit(present).await {
-            Err(SubmitError::Refused(Refusal::Lacking { .. })) => submit(former).await,
-            declared => declared,
-        };
-        if let Err(error) = declared {
+        let (thunk, arguments) = OwnTable { table, build: 0 }.declaration(None);
+        if let Err(error) = database.submit_encoded(database.next_id(), thunk, arguments).await {
             tracing::warn!(table = table.name(), %error, "cannot enter a table into the restored catalog");
         }
     }

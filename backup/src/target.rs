@@ -6,9 +6,10 @@ use plimsoll::id::{GroupId, TransactionId};
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::runtime::{Plimsoll, SubmitError};
 use plimsoll::transaction::Abort;
-use plimsoll_core::thunk::{Delete, Put, Restoring, Thunk};
+use plimsoll_core::thunk::{Restoring, Thunk};
 use plimsoll_engine::internal::groups::id_at_home;
-use plimsoll_engine::internal::{Administer, Erase, FENCED, is_protected, lacks_administer};
+use plimsoll_engine::internal::restores::IMPORTING;
+use plimsoll_engine::internal::{Administer, Erase, FENCED};
 use tokio::time::sleep;
 
 use crate::error::BackupError;
@@ -27,44 +28,19 @@ const OWN: &str = "~plimsoll.";
 #[derive(Clone)]
 pub(crate) struct Target {
     database: Plimsoll,
-    /// `None` below level 4, and for a restore that began there. Clients may then have written, so
-    /// nothing may be erased.
-    fence: Option<Value>,
+    /// The value of the marker. Only transactions that name it may write.
+    fence: Value,
 }
 
 impl Target {
-    /// Sets the marker, and removes the catalog, whose account of empty tables does not hold for the
-    /// backup's.
-    pub(crate) async fn begin(database: &Plimsoll, plan: String, may_fence: bool) -> Result<Self, BackupError> {
-        let mut target = Self {
-            database: database.clone(),
-            fence: None,
-        };
-        if may_fence {
-            let fence = Value::new(format!("{FENCED}{} {plan}", database.next_id()));
-            target.fence = match submit_fenced(database, database.next_id(), &Administer::Fence(fence.clone())).await {
-                Err(BackupError::Write(error)) if lacks_thunk(&error) => None,
-                fenced => fenced.map(|()| Some(fence))?,
-            };
-        }
-        if let Some(fence) = target.fence.clone() {
-            return submit_fenced(database, database.next_id(), &Erase(fence))
-                .await
-                .map(|()| target);
-        }
-        write_unfenced(database.clone(), vec![(RESTORING.into(), Some(Value::new(plan)))]).await?;
-        for some in database
-            .scan(KeyRange::prefix(OWN.into()), usize::MAX)
-            .await?
-            .chunks(KEYS)
-        {
-            write_unfenced(
-                database.clone(),
-                some.iter().map(|(key, _)| (key.clone(), None)).collect(),
-            )
-            .await?;
-        }
-        Ok(target)
+    /// Sets the marker, and erases what an interrupted restore has left and the catalog, whose
+    /// account of empty tables does not hold for the backup's.
+    pub(crate) async fn begin(database: &Plimsoll, plan: String) -> Result<Self, BackupError> {
+        let fence = Value::new(format!("{FENCED}{} {plan}", database.next_id()));
+        submit_fenced(database, database.next_id(), &Administer::Fence(fence.clone())).await?;
+        submit_fenced(database, database.next_id(), &Erase(fence.clone())).await?;
+        let database = database.clone();
+        Ok(Self { database, fence })
     }
 
     /// The group that owns `key`, or the first one unless the database is a cluster with groups.
@@ -85,11 +61,30 @@ impl Target {
     /// Writes rows, and submits the transactions until they are known to have taken effect.
     pub(crate) async fn write(self, rows: Vec<(Key, Option<Value>)>) -> Result<(), BackupError> {
         let id = self.id_beside(&rows);
-        match self.fence {
-            Some(fence) => submit_fenced(&self.database, id, &Administer::Restore(fence, rows)).await,
-            None => write_unfenced(self.database, rows).await,
-        }
+        submit_fenced(&self.database, id, &Administer::Restore(self.fence, rows)).await
     }
+}
+
+/// The base and the moment of the restore that was interrupted in this database, if there is one.
+/// Any marker without a fence is refused, because clients may have written beside it, and a new
+/// restore would erase that.
+pub(crate) async fn interrupted_plan(database: &Plimsoll) -> Result<Option<String>, BackupError> {
+    let Some(marker) = database.get(RESTORING).await? else {
+        return Ok(None);
+    };
+    let marker = String::from_utf8_lossy(marker.as_bytes());
+    if let Some(fence) = marker.strip_prefix(FENCED) {
+        let (_id, plan) = fence.split_once(' ').unwrap_or_default();
+        return Ok(Some(plan.to_owned()));
+    }
+    let why = match marker == IMPORTING {
+        true => "an import into this database is unfinished; nothing was written; restore into a new database",
+        false => {
+            "a restore of an earlier release was interrupted in this database, and cannot be continued because it \
+             did not keep clients out; nothing was written; restore into a new database"
+        }
+    };
+    Err(BackupError::NotEmpty(why.to_owned()))
 }
 
 /// Spares the reading of the archive. The transaction that sets the fence checks once more.
@@ -108,65 +103,24 @@ pub(crate) async fn refuse_earlier_ids(database: &Plimsoll) -> Result<(), Backup
     let mark = Restoring {
         since_ms: Plimsoll::new_id().unix_millis(),
     };
-    match submit_surely(database, &mark).await {
-        Err(BackupError::Write(SubmitError::Refused(refusal))) => {
-            tracing::warn!(%refusal, "this database cannot refuse ids from before the restore; never submit one again");
-            Ok(())
-        }
-        marked => marked,
-    }
+    submit_surely(database, database.next_id(), &mark).await
 }
 
 async fn submit_fenced(database: &Plimsoll, id: TransactionId, thunk: &impl Thunk) -> Result<(), BackupError> {
-    submit_surely_as(database, id, thunk)
-        .await
-        .map_err(|error| match error {
-            BackupError::Write(SubmitError::Aborted {
-                abort: Abort::Refused(why),
-                ..
-            }) => BackupError::NotEmpty(why),
-            error => error,
-        })
+    submit_surely(database, id, thunk).await.map_err(|error| match error {
+        BackupError::Write(SubmitError::Aborted {
+            abort: Abort::Refused(why),
+            ..
+        }) => BackupError::NotEmpty(why),
+        error => error,
+    })
 }
 
-async fn write_unfenced(database: Plimsoll, rows: Vec<(Key, Option<Value>)>) -> Result<(), BackupError> {
-    let (protected, mut rows): (Vec<_>, Vec<_>) = rows.into_iter().partition(|(key, _)| is_protected(key));
-    if !protected.is_empty() {
-        match submit_surely(&database, &Administer::Load(protected.clone())).await {
-            // Below level 4 these are keys like any others.
-            Err(BackupError::Write(error)) if lacks_thunk(&error) => rows.extend(protected),
-            loaded => loaded?,
-        }
-    }
-    let (mut entries, mut keys) = (Vec::new(), Vec::new());
-    for (key, value) in rows {
-        match value {
-            Some(value) => entries.push((key, value)),
-            None => keys.push(key),
-        }
-    }
-    if !entries.is_empty() {
-        submit_surely(&database, &Put { entries }).await?;
-    }
-    if !keys.is_empty() {
-        submit_surely(&database, &Delete { keys }).await?;
-    }
-    Ok(())
-}
-
-fn lacks_thunk(error: &SubmitError) -> bool {
-    matches!(error, SubmitError::Refused(refusal) if lacks_administer(refusal))
-}
-
-async fn submit_surely(database: &Plimsoll, thunk: &impl Thunk) -> Result<(), BackupError> {
-    submit_surely_as(database, database.next_id(), thunk).await
-}
-
-async fn submit_surely_as(database: &Plimsoll, id: TransactionId, thunk: &impl Thunk) -> Result<(), BackupError> {
+async fn submit_surely(database: &Plimsoll, id: TransactionId, thunk: &impl Thunk) -> Result<(), BackupError> {
     for attempt in 1.. {
         match database.submit_raw(id, thunk).await {
             Ok(_) => return Ok(()),
-            Err(error) if attempt < ATTEMPTS && error.is_worth_retrying() && !lacks_thunk(&error) => sleep(PAUSE).await,
+            Err(error) if attempt < ATTEMPTS && error.is_worth_retrying() => sleep(PAUSE).await,
             Err(error) => return Err(BackupError::Write(error)),
         }
     }

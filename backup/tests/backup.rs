@@ -333,19 +333,22 @@ async fn an_interrupted_restore_keeps_clients_out_until_another_has_started_over
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unfenced_restore_of_another_archive_is_never_erased() {
+async fn a_restore_without_a_fence_is_not_continued_and_nothing_is_erased() {
     let (shop, (_, archive)) = (database().await, memory());
+    write(&shop, &mut 1, 20).await;
     archive.backup(&shop).await.unwrap();
-    shop.submit(&Administer::Load(vec![(
-        Restoring::UNFINISHED.into(),
-        Some("1.0 2.0".into()),
-    )]))
-    .await
-    .unwrap();
-    assert!(matches!(
-        archive.restore(&shop, None).await,
-        Err(BackupError::NotEmpty(_))
-    ));
+    let again = database().await;
+    write(&again, &mut 2, 20).await;
+    for (marker, cause) in [("1.0 2.0", "did not keep clients out"), ("import", "an import")] {
+        let mark = Administer::Load(vec![(Restoring::UNFINISHED.into(), Some(marker.into()))]);
+        again.submit(&mark).await.unwrap();
+        let before = state(&again).await;
+        let Err(BackupError::NotEmpty(why)) = archive.restore(&again, None).await else {
+            panic!("it was not refused");
+        };
+        assert!(why.contains(cause) && why.contains("new database"), "{why}");
+        assert!(state(&again).await == before);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

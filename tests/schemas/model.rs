@@ -99,14 +99,14 @@ impl Model {
         let registry = registry_at(self.running.registry(true), level(3));
         self.site.start(registry.clone()).await.unwrap();
         self.write((0..12).filter(self.is_of_level_3())).await;
-        let [_, (thunk, arguments)] = OwnTable {
+        let thunk = OwnTable {
             table: registry.tables().next().unwrap(),
             build: 0,
         }
-        .declarations(None);
+        .former_thunk();
         let database = self.site.database();
         database
-            .submit_encoded(database.next_id(), thunk, arguments)
+            .submit_encoded(database.next_id(), thunk, Default::default())
             .await
             .unwrap();
         self.site.ready().await.unwrap();

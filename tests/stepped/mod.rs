@@ -92,8 +92,8 @@ impl Stepped {
     }
 
     fn maintain(&mut self, table: &Definition, arguments: Value) -> Result<(), String> {
-        let [(present, _), (former, _)] = OwnTable { table, build: 0 }.declarations(None);
-        let thunk = if self.level > 3 { present } else { former };
+        let former = OwnTable { table, build: 0 }.former_thunk();
+        let thunk = if self.level > 3 { table.thunk() } else { former };
         self.evaluate(
             Registry::with_builtins()
                 .table(table.clone())

@@ -15,7 +15,7 @@ use plimsoll::runtime::SubmitError;
 use plimsoll::text::{Lines, content};
 use plimsoll_core::thunk::{Put, Restoring};
 use plimsoll_engine::internal::restores::IMPORTING;
-use plimsoll_engine::internal::{Administer, is_protected, lacks_administer};
+use plimsoll_engine::internal::{Administer, is_protected};
 use serde_json::json;
 use tokio::sync::mpsc::{Receiver, channel};
 use tokio::task::JoinSet;
@@ -131,27 +131,14 @@ async fn load(database: &Plimsoll, batches: Vec<Batch>, written: &mut usize) -> 
             .map(drop)
     };
     let unfinished = |error: SubmitError| format!("{error}; jobs may stay paused until the import is run again");
-    let is_guarded = match write(vec![(marker.clone(), Some(own))]).await {
-        // Below level 4 these are keys like any others.
-        Err(SubmitError::Refused(refusal)) if lacks_administer(&refusal) => false,
-        marked => marked.map(|()| true).map_err(unfinished)?,
-    };
+    write(vec![(marker.clone(), Some(own))]).await.map_err(unfinished)?;
     for entries in batches {
         let count = entries.len();
-        match is_guarded {
-            true => write(entries.into_iter().map(|(key, value)| (key, Some(value))).collect()).await,
-            false => database
-                .submit_raw(database.next_id(), &Put { entries })
-                .await
-                .map(drop),
-        }
-        .map_err(unfinished)?;
+        let entries = entries.into_iter().map(|(key, value)| (key, Some(value)));
+        write(entries.collect()).await.map_err(unfinished)?;
         *written += count;
     }
-    if is_guarded {
-        write(vec![(marker, None)]).await.map_err(unfinished)?;
-    }
-    Ok(())
+    write(vec![(marker, None)]).await.map_err(unfinished)
 }
 
 /// The rows of the input, up to its first problem. They come from a thread of their own, because

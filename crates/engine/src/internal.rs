@@ -7,9 +7,8 @@ use plimsoll_core::key::{Key, Value};
 use plimsoll_core::table::Definition;
 use plimsoll_core::table::catalog::TableState;
 use plimsoll_core::table::declaration::Declare;
-use plimsoll_core::thunk::{Level, Registry, Thunk};
+use plimsoll_core::thunk::{Level, Registry};
 use plimsoll_core::transaction::ThunkId;
-use plimsoll_protocol::Refusal;
 
 pub mod actions;
 pub mod builds;
@@ -64,13 +63,6 @@ pub fn registry_at(registry: Registry, level: Level) -> Registry {
     }
 }
 
-/// Whether a refusal says that the cluster is below level 4, or that the node runs an earlier
-/// release.
-pub fn lacks_administer(refusal: &Refusal) -> bool {
-    matches!(refusal, Refusal::Lacking { .. } | Refusal::NotAdmitted { .. })
-        && refusal.to_string().contains(Administer::NAME)
-}
-
 /// A table as one build of a program has it.
 #[derive(Clone, Copy, Debug)]
 pub struct OwnTable<'a> {
@@ -81,16 +73,17 @@ pub struct OwnTable<'a> {
 }
 
 impl OwnTable<'_> {
-    /// The call that enters the table into the catalog, and the one for a cluster that lacks its
-    /// thunk. If this build has `checked` all rows itself, that says whether they are to be
-    /// rewritten.
-    pub fn declarations(self, checked: Option<bool>) -> [(ThunkId, Value); 2] {
+    /// The call that enters the table into the catalog. If this build has `checked` all rows
+    /// itself, that says whether they are to be rewritten.
+    pub fn declaration(self, checked: Option<bool>) -> (ThunkId, Value) {
         let build = self.table.build_of(self.build);
         let arguments = plimsoll_core::codec::encode_value(&Declare { build, checked }).unwrap_or_default();
-        [
-            (self.table.thunk(), arguments),
-            (self.table.former_thunk(), Value::default()),
-        ]
+        (self.table.thunk(), arguments)
+    }
+
+    /// The thunk with which logs of level 3 declare the table. Nothing submits it any more.
+    pub fn former_thunk(self) -> ThunkId {
+        self.table.former_thunk()
     }
 
     /// Whether the rows cannot be read by the earlier type once this one has been declared.
@@ -98,14 +91,9 @@ impl OwnTable<'_> {
         self.table.is_one_way(state)
     }
 
-    /// Whether the first of those calls has taken effect.
+    /// Whether its [declaration](Self::declaration) has taken effect.
     pub fn is_adopted_in(self, state: &TableState) -> bool {
         self.table.is_adopted_in(state)
-    }
-
-    /// Whether the second one may change anything. The first after a start repeats a failed build.
-    pub fn needs_former(self, state: &TableState, is_first: bool) -> bool {
-        self.table.needs_former(state, is_first)
     }
 
     /// Whether this build may have changed the type of the rows in a way that the catalog cannot

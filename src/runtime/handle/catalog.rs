@@ -106,7 +106,7 @@ impl Plimsoll {
                             if let Some(own) = own
                                 && std::mem::take(&mut may_retry)
                                 && self.is_corrected(own, &state).await?
-                                && self.declare(own, None, true).await == Ok(Ok(()))
+                                && self.declare(own, None).await == Ok(Ok(()))
                             {
                                 continue;
                             }
@@ -127,7 +127,7 @@ impl Plimsoll {
                             let is_outdated = self.check_rows(own, &state).await?.map_err(failed)?;
                             may_check = false;
                             let rewrites = is_outdated && self.shared.network.is_none();
-                            match self.declare(own, Some(rewrites), false).await {
+                            match self.declare(own, Some(rewrites)).await {
                                 Err(error) if rewrites => return Err(error.into()),
                                 // Without that note the next call only checks again.
                                 _ => {}
@@ -155,7 +155,7 @@ impl Plimsoll {
                         if may_check
                             && looks % LOOKS_PER_DECLARATION == 0
                             && self.get(Restoring::UNFINISHED).await?.is_none()
-                            && let Ok(Err(why)) = self.declare(own, None, false).await
+                            && let Ok(Err(why)) = self.declare(own, None).await
                         {
                             return Err(failed(vec![why]));
                         }
@@ -326,22 +326,9 @@ impl Plimsoll {
         &self,
         table: &Definition,
         checked: Option<bool>,
-        is_first: bool,
     ) -> Result<Result<(), String>, SubmitError> {
-        let submit = |(thunk, arguments)| self.submit_encoded(self.next_id(), thunk, arguments);
-        let [present, former] = self.own(table).declarations(checked);
-        let settlement = match submit(present).await {
-            Err(lack @ SubmitError::Refused(Refusal::Lacking { .. })) => {
-                let stored = self.row(ReadMode::Snapshot, TABLES, table.name()).await;
-                if stored
-                    .is_ok_and(|stored| stored.is_some_and(|state| !self.own(table).needs_former(&state, is_first)))
-                {
-                    return Err(lack);
-                }
-                submit(former).await?
-            }
-            settled => settled?,
-        };
+        let (thunk, arguments) = self.own(table).declaration(checked);
+        let settlement = self.submit_encoded(self.next_id(), thunk, arguments).await?;
         // Its output is empty, like that of this thunk.
         match committed::<<Refuse as Thunk>::Output>(&settlement) {
             Err(SubmitError::Aborted {

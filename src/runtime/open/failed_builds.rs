@@ -55,7 +55,7 @@ async fn retry_one(shared: &Weak<Shared>, table: &Definition) -> Option<()> {
             // A node whose build is not active is refused.
             Ok(Progress::Clear)
                 if database.get(Restoring::UNFINISHED).await == Ok(None)
-                    && database.declare(table, None, true).await.is_ok() =>
+                    && database.declare(table, None).await.is_ok() =>
             {
                 tracing::info!(table = table.name(), "the failed build of a table is repeated");
                 (search, pause, backoff) = (Search::new(table), Some(backoff), BACKOFF_MAX.min(2 * backoff));

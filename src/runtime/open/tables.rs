@@ -43,7 +43,7 @@ pub(super) async fn enter_now(database: &Plimsoll) -> Result<(), OpenError> {
     // The program before must be able to go on if one table is refused, so none is entered before.
     compare(database, ReadMode::Strict).await?;
     for table in database.registry().tables() {
-        match database.declare(table, None, true).await {
+        match database.declare(table, None).await {
             Ok(entered) => entered.map_err(|why| OpenError::Table {
                 table: table.name(),
                 why,
@@ -89,16 +89,14 @@ pub(super) async fn keep_up(shared: Weak<Shared>) {
                     upkeep.on_rows(&rows.answer);
                 }
             }
-            Chore::Declare(definition, is_first) => {
-                match (definition.name(), database.declare(definition, None, is_first).await) {
-                    (_, Ok(Ok(()))) => upkeep.on_declared(true),
-                    (table, Ok(Err(why))) => {
-                        tracing::error!(table, why, "the catalog refuses this program's definition of a table");
-                        upkeep.on_declared(false);
-                    }
-                    (table, Err(error)) => tracing::debug!(table, %error, "cannot enter a table into the catalog yet"),
+            Chore::Declare(definition) => match (definition.name(), database.declare(definition, None).await) {
+                (_, Ok(Ok(()))) => upkeep.on_declared(true),
+                (table, Ok(Err(why))) => {
+                    tracing::error!(table, why, "the catalog refuses this program's definition of a table");
+                    upkeep.on_declared(false);
                 }
-            }
+                (table, Err(error)) => tracing::debug!(table, %error, "cannot enter a table into the catalog yet"),
+            },
             Chore::Wake(jobs) => {
                 if timeout(READ_WITHIN, wake(&database, &jobs)).await.is_ok() {
                     upkeep.on_woken();

@@ -47,10 +47,6 @@ impl Definition {
         Schema::of(state).is_some() && self.is_unchanged_in(state)
     }
 
-    pub fn needs_former(&self, state: &TableState, is_first: bool) -> bool {
-        Schema::of(state).is_none() && (!self.is_entered_as(state) || is_first)
-    }
-
     /// Tells apart the builds of a program, as far as they may differ in an opaque type of the
     /// rows.
     pub fn build_of(&self, program: u64) -> u64 {

@@ -1,8 +1,7 @@
 //! Keeps the catalog in line with a node's tables, and wakes the jobs that wait for a new build.
 //!
 //! A node declares each table at its start, and again whenever the catalog differs, as after a
-//! restore or an import. Its handle does the reads and submissions, because it knows what a cluster
-//! of an earlier level accepts.
+//! restore or an import. Its handle does the reads and submissions.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,9 +27,8 @@ const WOKEN_MAX: usize = 256;
 pub enum Chore<'a> {
     /// Read this, and pass the rows to [`Upkeep::on_rows`].
     Read(ReadMode, Query),
-    /// Declare the table, and pass the result to [`Upkeep::on_declared`]. The flag says whether
-    /// this is the first time since the start, which repeats a failed build.
-    Declare(&'a Definition, bool),
+    /// Declare the table, and pass the result to [`Upkeep::on_declared`].
+    Declare(&'a Definition),
     /// Submit this, and call [`Upkeep::on_woken`] when it has ended.
     Wake(Administer),
     /// Wait so long.
@@ -106,8 +104,7 @@ impl Upkeep {
             Stage::Marker | Stage::Declaration => drop(self.due.pop_front()),
             Stage::MayDeclare => {
                 self.stage = Stage::Declaration;
-                let index = self.due[0].0;
-                return Chore::Declare(table(registry, index), matches!(self.declared[index], Declared::Never));
+                return Chore::Declare(table(registry, self.due[0].0));
             }
             Stage::MayWake(wake) => {
                 self.stage = Stage::Wake;

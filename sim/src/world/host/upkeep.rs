@@ -67,10 +67,7 @@ impl Host {
         keeper.is_declaring = matches!(chore, Chore::Declare(..));
         let call = match chore {
             Chore::Read(mode, query) => Call::Read { mode, query },
-            Chore::Declare(table, _) => {
-                let [present, _] = OwnTable { table, build }.declarations(None);
-                submit(present)?
-            }
+            Chore::Declare(table) => submit(OwnTable { table, build }.declaration(None))?,
             Chore::Wake(wake) => submit((ThunkId::of::<Administer>(), client::arguments(&wake).ok()?))?,
             Chore::Rest(pause) => {
                 keeper.due_us = time_us + pause.as_micros() as u64;

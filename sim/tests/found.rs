@@ -100,19 +100,15 @@ fn visit(tx: &mut Evaluation<'_>, id: u64, email: u8) -> Result<(), Abort> {
     USERS.put(tx, id, &User { email, cities, ends })
 }
 
-/// Removes those that have ended.
+/// Counts the visitors, none of whom may have ended.
 #[thunk]
-fn sweep(tx: &mut Evaluation<'_>) -> Result<usize, Abort> {
-    let removed = USERS.sweep(tx, ENDS, 3)?;
+fn count_visitors(tx: &mut Evaluation<'_>) -> Result<usize, Abort> {
     let now = tx.now().hlc;
-    match USERS
-        .scan(tx, &USERS.all(), 100, Direction::Forward)?
-        .iter()
-        .find(|(_, user)| user.ends.is_some_and(|ends| ends <= now))
-    {
-        Some((id, _)) => panic!("{id} has ended, and is seen"),
-        None => Ok(removed),
+    let users = USERS.scan(tx, &USERS.all(), 100, Direction::Forward)?;
+    for (id, user) in &users {
+        assert!(user.ends.is_none_or(|ends| ends > now), "{id} has ended, and is seen");
     }
+    Ok(users.iter().filter(|(_, user)| user.ends.is_some()).count())
 }
 
 #[thunk]
@@ -172,7 +168,7 @@ fn users() -> Kit {
             let id = 12 + random.below(80);
             visit(id, id as u8)
         })
-        .weighted(1, |_| sweep())
+        .weighted(1, |_| count_visitors())
         .weighted(1, |random| leave(random.below(8)))
         .invariant("indexes agree with their table", indexes_agree)
 }
@@ -191,10 +187,10 @@ fn on_ten_hot_keys_every_one_of_many_clients_comes_to_an_end() {
 
 #[test]
 fn indexes_agree_with_their_table_in_every_snapshot() {
-    let swept = Rc::new(Cell::new(0));
-    let count = Rc::clone(&swept);
-    let kit = users().at_end("sweeps are counted", move |_, told| {
-        for call in told.of::<Sweep>() {
+    let visitors = Rc::new(Cell::new(0));
+    let count = Rc::clone(&visitors);
+    let kit = users().at_end("visitors are counted", move |_, told| {
+        for call in told.of::<CountVisitors>() {
             if let CallEnd::Committed { output, .. } = call.end {
                 count.set(count.get() + output);
             }
@@ -202,7 +198,7 @@ fn indexes_agree_with_their_table_in_every_snapshot() {
         Ok(())
     });
     let passed = kit.swarm_faults().seeds(1..=4).run();
-    assert!(passed.committed > 200 && swept.get() > 0, "{swept:?}: {passed:?}");
+    assert!(passed.committed > 200 && visitors.get() > 0, "{visitors:?}: {passed:?}");
 }
 
 #[test]

@@ -177,17 +177,6 @@ impl Authority {
         self.issue(&Caller::Node(node), expires)
     }
 
-    /// Makes a certificate for a client named `client` that may do everything, as all clients of
-    /// the first release could.
-    ///
-    /// # Errors
-    ///
-    /// Like those of [`Authority::node`].
-    #[deprecated(since = "0.2.0", note = "use `issue`, with the least role that the client needs")]
-    pub fn client(&self, expires: Option<SystemTime>) -> Result<Issued, IssueError> {
-        self.issue(&Caller::Admin("client".parse().expect("it is a valid name")), expires)
-    }
-
     /// The content of the authority's certificate, beside its key. Certificates name their
     /// authority by this content alone, so nothing needs to be read back.
     fn parameters(cluster: ClusterId) -> Result<CertificateParams, IssueError> {

@@ -66,7 +66,3 @@ pub use serial::Serial;
 pub(crate) use service::Later;
 pub use service::Service;
 pub use validity::Validity;
-
-/// The earlier name of [`EndpointError`].
-#[deprecated(since = "0.2.0", note = "use `EndpointError`")]
-pub type OpenError = EndpointError;

@@ -29,7 +29,6 @@ mod offline;
 mod open;
 mod process;
 mod remote;
-mod renamed;
 mod server;
 mod setup;
 mod threads;
@@ -63,9 +62,6 @@ pub use plimsoll_engine::internal::healing::HealingStatus;
 #[doc(hidden)]
 pub use process::ProcessStatus;
 pub use setup::failure::OpenError;
-
-#[allow(deprecated, reason = "programs of the first release name them")]
-pub use renamed::{ChangeFailed, DryRunFailed, ReadFailed, ResolveFailed};
 
 pub use plimsoll_engine::engine::{
     CodeStatus, Distant, GroupStatus, Latencies, Queue, Queues, Refusals, ReplicaStatus, Stages,

@@ -53,12 +53,14 @@ fn draw_each(tx: &mut Evaluation<'_>, tenants: Vec<u32>) -> Result<(), Abort> {
         .try_for_each(|tenant| tx.call(&draw(tenant, None)).map(drop))
 }
 
+/// Gives the owner of a tenant's first ticket another one, and returns whether the first is seen.
 #[thunk]
-fn sweep(tx: &mut Evaluation<'_>) -> Result<usize, Abort> {
-    TICKETS.sweep(tx, ENDS, 100)
+fn reissue(tx: &mut Evaluation<'_>, tenant: u32) -> Result<bool, Abort> {
+    TICKETS.put(tx, (tenant, 1), &("owner 0".to_owned(), None))?;
+    Ok(TICKETS.get(tx, (tenant, 0))?.is_some())
 }
 
-type Thunks = (Draw, DrawLater, DrawEach, Sweep);
+type Thunks = (Draw, DrawLater, DrawEach, Reissue);
 
 fn cluster(name: &str) -> Cluster {
     let tenants = [
@@ -198,7 +200,7 @@ async fn a_registered_table_is_built_while_jobs_write_it_and_its_rows_expire() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dry_run_sees_expired_rows_in_other_groups_as_the_transaction_would() {
+async fn for_a_dry_run_expired_rows_of_other_groups_are_gone_and_their_unique_keys_free() {
     let cluster = cluster("groups-expired");
     let (nodes, client) = open(&cluster, false).await;
     let now = client.snapshot(ReadMode::Strict).await.unwrap().at();
@@ -209,8 +211,8 @@ async fn a_dry_run_sees_expired_rows_in_other_groups_as_the_transaction_would() 
         let before_collection = ReadMode::At(drawn.timestamp.hlc);
         for node in &nodes {
             assert_eq!(node.row(before_collection, PLAIN, (tenant, 0)).await.unwrap(), None);
-            let swept = node.dry_run_at(before_collection, &sweep()).await.unwrap();
-            assert_eq!(swept.writes.get(&PLAIN.key((tenant, 0))), Some(&None), "{swept:?}");
+            let tried = node.dry_run_at(before_collection, &reissue(tenant)).await.unwrap();
+            assert_eq!(tried.outcome, Ok(false), "{tried:?}");
         }
     }
     close(nodes).await;

@@ -37,19 +37,13 @@ fn first(tx: &mut Evaluation<'_>) -> Result<Option<u64>, Abort> {
 }
 
 #[thunk]
-fn grant_and_extend(tx: &mut Evaluation<'_>, end: Hlc) -> Result<usize, Abort> {
+fn grant_and_extend(tx: &mut Evaluation<'_>, end: Hlc) -> Result<(), Abort> {
     LEASES.put(tx, 1, &("a".into(), end))?;
-    LONGER.reindex(tx, 1)?;
-    LONGER.sweep(tx, ENDS, 9)
-}
-
-#[thunk]
-fn sweep(tx: &mut Evaluation<'_>, is_longer: bool) -> Result<usize, Abort> {
-    if is_longer { LONGER } else { LEASES }.sweep(tx, ENDS, 9)
+    LONGER.put(tx, 1, &("a".into(), end))
 }
 
 fn with_thunks() -> plimsoll::runtime::Builder {
-    builder().thunks::<(Grant, First, GrantAndExtend, Sweep)>()
+    builder().thunks::<(Grant, First, GrantAndExtend)>()
 }
 
 async fn until_after(database: &Plimsoll, time: Hlc) {
@@ -126,7 +120,6 @@ async fn rows_that_are_renewed_extended_or_never_end_are_kept() {
         .timestamp
         .hlc;
     until_after(&database, renewed.plus(Duration::from_millis(2_500))).await;
-    assert_eq!(database.submit(&sweep(true)).await.unwrap().output, 0);
     assert_eq!(
         (all(&database, LONGER).await.len(), all(&database, BY_NAME).await.len()),
         (3, 3)

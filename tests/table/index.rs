@@ -33,9 +33,6 @@ const USERS: IndexedTable<u64, User> = Table::new("users").indexed(|id, user: &U
     }
 });
 
-/// The same rows before they had indexes.
-const PLAIN: Table<u64, User> = Table::new("users");
-
 #[thunk]
 fn save(tx: &mut Evaluation<'_>, id: u64, user: &User) -> Result<(), Abort> {
     USERS.put(tx, id, user)
@@ -50,11 +47,6 @@ fn remove(tx: &mut Evaluation<'_>, id: u64) -> Result<(), Abort> {
 #[thunk(writes(..USERS.keys(id, user)))]
 fn begin(tx: &mut Evaluation<'_>, id: u64, user: &User) -> Result<(), Abort> {
     USERS.put(tx, id, user)
-}
-
-#[thunk]
-fn index(tx: &mut Evaluation<'_>, id: u64) -> Result<bool, Abort> {
-    USERS.reindex(tx, id)
 }
 
 /// A user for so many milliseconds of timestamp time; none ends it that long ago.
@@ -76,11 +68,6 @@ fn seen(tx: &mut Evaluation<'_>, limit: usize) -> Result<(Vec<u64>, bool), Abort
     Ok((rows.into_iter().map(|(id, _)| id).collect(), USERS.contains(tx, 1)?))
 }
 
-#[thunk]
-fn sweep(tx: &mut Evaluation<'_>, limit: usize) -> Result<usize, Abort> {
-    USERS.sweep(tx, ENDS, limit)
-}
-
 fn user(email: Option<&str>, cities: impl IntoIterator<Item = u8>) -> User {
     User {
         email: email.map(str::to_owned),
@@ -90,7 +77,7 @@ fn user(email: Option<&str>, cities: impl IntoIterator<Item = u8>) -> User {
 }
 
 async fn open() -> Plimsoll {
-    let builder = crate::shape::builder().thunks::<(Save, Remove, Begin, Index, SaveFor, Seen, Sweep)>();
+    let builder = crate::shape::builder().thunks::<(Save, Remove, Begin, SaveFor, Seen)>();
     builder.open().await.unwrap()
 }
 
@@ -154,25 +141,11 @@ async fn indexes_hold_what_the_rows_say_after_every_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_that_are_older_than_an_index_get_their_entries() {
+async fn a_new_row_can_be_written_under_declared_keys() {
     let database = open().await;
-    database
-        .submit(&PLAIN.putting(1, &user(Some("a"), [3])).unwrap())
-        .await
-        .unwrap();
-    database
-        .submit(&PLAIN.putting(2, &user(Some("a"), [4])).unwrap())
-        .await
-        .unwrap();
-    assert!(database.submit(&index(1)).await.unwrap().output);
-    assert!(!database.submit(&index(9)).await.unwrap().output);
-    assert_eq!(indexes(&database).await, (vec![(3, 1)], vec![("a".to_owned(), 1)]));
-    let taken = database.submit(&index(2)).await.unwrap_err();
-    assert_eq!(taken.reason::<Taken>().unwrap().table, "users.by-email");
-    assert!(database.submit(&index(1)).await.unwrap().output, "it may be done again");
     let begun = database.submit(&begin(5, user(Some("b"), [1, 2]))).await;
     begun.expect("it has declared all that a new row needs");
-    assert_eq!(indexes(&database).await.0, [(1, 5), (2, 5), (3, 1)]);
+    assert_eq!(indexes(&database).await.0, [(1, 5), (2, 5)]);
     database.shutdown().await;
 }
 

@@ -304,13 +304,6 @@ impl ClientConnection {
         (counted.udp_tx.datagrams, counted.udp_rx.datagrams)
     }
 
-    /// Why the connection has ended; `None` while it stands.
-    #[deprecated(since = "0.2.0", note = "use `has_ended`; the error of a request says why")]
-    pub fn ended(&self) -> Option<String> {
-        self.has_ended()
-            .then(|| format!("the connection to {} has ended", self.node()))
-    }
-
     /// Whether the connection has ended.
     pub fn has_ended(&self) -> bool {
         self.owner.calls.state().ended.is_some()

@@ -52,10 +52,6 @@ use bincode::enc::write::{SizeWriter, Writer};
 use crate::key::{Key, Value};
 use crate::limits;
 
-/// The version of the first format of envelopes.
-#[deprecated(since = "0.2.0", note = "each kind has its own version: use `Kind::version`")]
-pub const FORMAT_VERSION: u8 = 1;
-
 /// The two smaller bounds on claims, each with the largest encoding that it serves.
 const SMALL_ENCODING: (usize, usize) = (2 << 10, 128 << 10);
 const MEDIUM_ENCODING: (usize, usize) = (128 << 10, 8 << 20);

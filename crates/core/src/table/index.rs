@@ -12,18 +12,10 @@
 use std::fmt;
 use std::marker::PhantomData;
 
-use serde::de::DeserializeOwned;
-
-use super::changing::Changed;
 use super::entries::EntriesOf;
 pub use super::entries::{Index, IndexEntries, Taken};
-use super::writing::{self, Stored};
 use super::{Table, TableKey};
-use crate::codec::has_expired;
 use crate::key::Key;
-use crate::thunk::{Direction, Evaluation};
-use crate::time::Hlc;
-use crate::transaction::Abort;
 
 /// A table whose rows have entries in other tables. [`Table::indexed`] makes it.
 pub type IndexedTable<K, V> = Table<K, V, Indexes<K, V>>;
@@ -122,87 +114,6 @@ impl<K: TableKey, V> IndexedTable<K, V> {
         let entries = self.entries(key, value);
         let keys = entries.iter().map(|(key, _)| Key::new(key));
         [self.key(key)].into_iter().chain(keys).collect()
-    }
-
-    /// Brings the entries and the expiry of the row at `key` into line with the present rule. A
-    /// registered table does that by itself. Returns whether there is such a row.
-    ///
-    /// # Errors
-    ///
-    /// The same as for [`put`](Table::put).
-    pub fn reindex(&self, evaluation: &mut Evaluation<'_>, key: K::Borrowed<'_>) -> Result<bool, Abort>
-    where
-        V: DeserializeOwned,
-    {
-        let key = self.key(key);
-        let Some(stored) = evaluation.with_expired(|evaluation| evaluation.get(&key))? else {
-            return Ok(false);
-        };
-        let entries = self.entries_of_stored(&key, &stored)?;
-        match writing::is_legacy(evaluation, Some(&stored)) {
-            true => entries.write_blindly(&IndexEntries::default(), evaluation)?,
-            false => self.writer(evaluation).repair(evaluation, &key, stored, entries)?,
-        }
-        Ok(true)
-    }
-
-    /// Removes at most `limit` rows that [have ended](IndexEntries::ends) some seconds ago. `ends`
-    /// is the table that holds their ends. Returns how many ends it has dealt with: if that is
-    /// `limit`, there may be more. A row that has not ended by the present rule stays.
-    ///
-    /// The database collects expired rows by itself. Only rows of an earlier release need this, in
-    /// a table that is not registered. Call it in a thunk [without declared
-    /// keys](crate::thunk::Thunk::FINDS_KEYS).
-    ///
-    /// # Errors
-    ///
-    /// The same as for [`delete`](Table::delete).
-    pub fn sweep(
-        &self,
-        evaluation: &mut Evaluation<'_>,
-        ends: Table<(Hlc, K), ()>,
-        limit: usize,
-    ) -> Result<usize, Abort>
-    where
-        V: DeserializeOwned,
-    {
-        let now = evaluation.now().hlc;
-        evaluation.with_expired(|evaluation| {
-            let mut count = 0;
-            for (entry, value) in evaluation.scan(&ends.all(), limit, Direction::Forward)? {
-                let ((end, key), ()) = ends.decode_row(&entry, &value)?;
-                if now < end {
-                    break;
-                }
-                self.collect(evaluation, key.borrowed(), &entry)?;
-                count += 1;
-            }
-            Ok(count)
-        })
-    }
-
-    /// Removes an entry among the ends, and its row if that has ended.
-    fn collect(&self, evaluation: &mut Evaluation<'_>, typed: K::Borrowed<'_>, end: &Key) -> Result<(), Abort>
-    where
-        V: DeserializeOwned,
-    {
-        if evaluation.is_bare() {
-            return self.delete(evaluation, typed);
-        }
-        let (key, now) = (self.key(typed), evaluation.now().hlc);
-        if let Some(stored) = evaluation.get(&key)?
-            && let Ok(mut entries) = self.entries_of_stored(&key, &stored)
-        {
-            if has_expired(&stored, now) || entries.end().is_some_and(|end| end <= now) {
-                self.delete(evaluation, typed)?;
-            } else {
-                // The row was written under another rule, so nothing else may remember its new end.
-                let (before, after) = (Stored::of(&stored), stored.clone().into());
-                self.writer(evaluation)
-                    .write(evaluation, &key, Some(&before), Some(after), &mut entries)?;
-            }
-        }
-        evaluation.delete(end)
     }
 }
 

@@ -83,28 +83,6 @@ pub struct Evaluation<'a> {
 }
 
 impl<'a> Evaluation<'a> {
-    /// The context of `transaction` at `now`, over the snapshot just below.
-    #[deprecated(since = "0.2.0", note = "use `Registry::evaluate`")]
-    pub fn new(transaction: &'a Transaction, now: Timestamp, view: &'a dyn View) -> Self {
-        let invocation = Invocation {
-            is_tentative: true,
-            id: transaction.id,
-            thunk: &transaction.thunk,
-            arguments: &transaction.arguments,
-            now,
-            rules: Rules::Bare,
-            cost: 0,
-            run: None,
-            next_batch: None,
-            is_marked: super::build::Build::of(transaction).is_some(),
-        };
-        Self::of(
-            &invocation,
-            Access::Declared(&transaction.footprint),
-            Metered::new(view, 0),
-        )
-    }
-
     /// The context of an invocation, over the snapshot just below its timestamp.
     #[inline]
     pub(super) fn of(invocation: &Invocation<'_>, access: Access<'a>, view: Metered<'a>) -> Self {

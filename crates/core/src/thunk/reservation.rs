@@ -260,12 +260,6 @@ impl Reservations {
         senior.find(|reservation| reservation.overlaps(own))
     }
 
-    /// Whether `holder` has a reservation.
-    #[deprecated(since = "0.2.0", note = "use `own`")]
-    pub fn has(&self, holder: TransactionId) -> bool {
-        self.own(holder).is_some()
-    }
-
     /// The reservation of `holder`.
     pub fn own(&self, holder: TransactionId) -> Option<&Reservation> {
         self.all.iter().find(|reservation| reservation.holder == holder)

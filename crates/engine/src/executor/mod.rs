@@ -46,7 +46,3 @@ pub use schedule::{Schedule, Turn, merged};
 pub use serial::{Answer, DryRun, SerialExecutor, SnapshotError};
 pub(crate) use steps::is_repetition;
 pub use steps::{BatchRun, Computed, lacking};
-
-/// The name of [`SnapshotError`] in the first release.
-#[deprecated(since = "0.2.0", note = "use `SnapshotError`")]
-pub type ReadError = SnapshotError;

@@ -15,7 +15,6 @@ use plimsoll::thunk::FormatError;
 use plimsoll::transaction::ThunkId;
 use plimsoll_core::thunk::ignored::Ignored;
 use plimsoll_engine::internal::client::is_internal;
-use plimsoll_engine::internal::handle::Handle;
 use plimsoll_engine::internal::reads::{is_query, query_id};
 
 use crate::noting::{Noting, Trail};

@@ -9,7 +9,6 @@ use plimsoll::runtime::SubmitError;
 use plimsoll::thunk::{Entry, Expected, Gave, Intent, Operation, Operations, Operator, Registry, Resolution, Written};
 use plimsoll::transaction::{Outcome, ThunkId};
 use plimsoll_engine::internal::client::is_internal;
-use plimsoll_engine::internal::handle::Handle;
 use plimsoll_engine::internal::restores::marking;
 use serde::Deserialize;
 use serde_json::value::RawValue;

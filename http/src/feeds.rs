@@ -11,7 +11,7 @@ use plimsoll::Plimsoll;
 use plimsoll::query::{Query, ReadMode};
 use plimsoll::runtime::{FeedError, ReadError};
 use plimsoll::table::FeedMark;
-use plimsoll_engine::internal::feeds::{Consumer, Consuming, FeedName, RawBatch, feeds, is_among};
+use plimsoll_engine::internal::feeds::{Consumer, FeedName, RawBatch, feeds, is_among};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 

@@ -18,7 +18,6 @@ use plimsoll::role::ClientName;
 use plimsoll::runtime::{BuildStatus, HealingStatus};
 use plimsoll::runtime::{CodeStatus, Health, Latencies, ProcessStatus, Queue, ReplicaStatus, Stages};
 use plimsoll_engine::engine::GroupStatus;
-use plimsoll_engine::internal::handle::Handle;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder};
 use prometheus_client::metrics::MetricType;

@@ -17,7 +17,6 @@ use plimsoll::schedule::FAILURES;
 use plimsoll::table::catalog::{self, TABLES, TableState};
 use plimsoll_engine::internal::feeds::FeedLag;
 use plimsoll_engine::internal::figures;
-use plimsoll_engine::internal::handle::Handle;
 use serde_json::{Value as Json, json};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};

@@ -237,8 +237,6 @@ fn balance(db: &mut Evaluation<'_>, account: u64) -> Result<Option<i64>, Abort> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn chosen_ids_and_live_queries_need_no_group_between_their_keys() {
-    use plimsoll_engine::internal::handle::Handle;
-
     let cluster = cluster("groups-between", 3, 1);
     let mut nodes =
         join_all([1, 3, 2].map(async |number| node(&cluster, number).query::<Balance>().open().await.unwrap())).await;

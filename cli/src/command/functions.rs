@@ -4,7 +4,6 @@ use clap::Args;
 use plimsoll::Plimsoll;
 use plimsoll::text::columns;
 use plimsoll_engine::internal::figures::{Figures, combined, shown};
-use plimsoll_engine::internal::handle::Handle;
 use serde_json::json;
 
 use super::{Answer, Failure, say};

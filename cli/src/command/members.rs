@@ -9,7 +9,6 @@ use clap::{Args, Subcommand};
 use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
 use plimsoll::text::columns;
-use plimsoll_engine::internal::handle::Handle;
 
 use plimsoll::runtime::BuildStatus;
 use plimsoll::runtime::{CodeStatus, Distant, Health, ReplicaStatus};

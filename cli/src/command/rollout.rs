@@ -8,7 +8,6 @@ use plimsoll::id::NodeId;
 use plimsoll::query::{Query, ReadMode};
 use plimsoll::runtime::{BuildStatus, ReplicaStatus};
 use plimsoll_engine::internal::builds::Active;
-use plimsoll_engine::internal::handle::Handle;
 
 type Builds = BTreeMap<NodeId, BuildStatus>;
 

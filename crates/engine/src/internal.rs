@@ -17,7 +17,6 @@ pub mod feeds;
 pub mod fields;
 pub mod figures;
 pub mod groups;
-pub mod handle;
 pub mod healing;
 pub mod reads;
 pub mod rebuild;

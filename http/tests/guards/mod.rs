@@ -11,7 +11,6 @@ use plimsoll::Plimsoll;
 use plimsoll::role::Client;
 use plimsoll::table::{Feed, Table};
 use plimsoll::thunk::{Put, Registry};
-use plimsoll_engine::internal::handle::Handle;
 use plimsoll_http::{Access, Tokens};
 use tokio::time::{sleep, timeout};
 

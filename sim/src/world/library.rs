@@ -10,7 +10,6 @@ use plimsoll::id::NodeId;
 use plimsoll::query::ReadMode;
 use plimsoll_core::time::Monotonic;
 use plimsoll_engine::client::failover::{Failure, Kind, Miss, Next, Question, Race, Reach, Router};
-use plimsoll_engine::internal::client::Probing;
 
 use crate::cost::us;
 use crate::port::{ClientRequest, ClientResponse, RequestBody, ResponseBody};
@@ -151,7 +150,7 @@ impl Library {
         self.calls.insert(number, call);
     }
 
-    fn end(&mut self, call: Call, body: Option<ResponseBody>) {
+    fn end(&mut self, mut call: Call, body: Option<ResponseBody>) {
         call.race.end(&mut self.handles[call.handle].router);
         for attempt in &call.attempts {
             self.attempts.remove(attempt);

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use plimsoll_engine::internal::feeds::{
-    Advance, Advanced, Consumer, Consuming, FeedName, GroupAdvance, GroupAdvanced, RawBatch, Step, outline_of,
-    read_row, table_of,
+    Advance, Advanced, Consumer, FeedName, GroupAdvance, GroupAdvanced, RawBatch, Step, outline_of, read_row, table_of,
 };
 use serde::de::DeserializeOwned;
 use tokio::time::sleep;
@@ -159,12 +158,14 @@ impl<K, V> fmt::Debug for FeedConsumer<K, V> {
 }
 
 #[doc(hidden)]
-impl Consuming<FeedError> for Plimsoll {
-    async fn poll_feed(&self, consumer: &mut Consumer) -> Result<Option<RawBatch>, FeedError> {
+impl Plimsoll {
+    /// The next batch of a consumer, if there is one now.
+    pub async fn poll_feed(&self, consumer: &mut Consumer) -> Result<Option<RawBatch>, FeedError> {
         poll(self, consumer).await
     }
 
-    async fn acknowledge_feed(&self, consumer: &mut Consumer, mark: FeedMark) -> Result<(), FeedError> {
+    /// Acknowledges the batch with this mark.
+    pub async fn acknowledge_feed(&self, consumer: &mut Consumer, mark: FeedMark) -> Result<(), FeedError> {
         let (advanced, at) = advance(self, consumer.on_applied(mark)).await?;
         consumer.on_acknowledged(at);
         match advanced {

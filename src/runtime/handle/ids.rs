@@ -36,7 +36,8 @@ impl Plimsoll {
     }
 
     /// The same for a client's call, whose thunk may be slow, deep or forbidden to it.
-    pub(super) async fn id_for_client(&self, thunk: &ThunkId, arguments: &Value) -> TransactionId {
+    #[doc(hidden)]
+    pub async fn id_for_encoded(&self, thunk: &ThunkId, arguments: &Value) -> TransactionId {
         let (registry, id) = (self.registry(), self.next_id());
         let is_allowed =
             |mut call: Transaction| self.confine(&mut call).is_ok() && self.check_transaction(&call).is_ok();

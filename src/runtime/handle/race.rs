@@ -7,7 +7,6 @@ use std::task::Poll;
 use std::time::Duration;
 
 use plimsoll_engine::engine::{Answer, Call};
-use plimsoll_engine::internal::client::Probing;
 use smallvec::SmallVec;
 use tokio::sync::{oneshot, watch};
 use tokio::time::sleep_until;
@@ -37,7 +36,7 @@ pub(super) struct Running<'a> {
 impl Drop for Running<'_> {
     fn drop(&mut self) {
         if self.race.holds_router() {
-            self.race.release(&mut self.shared.router());
+            self.race.end(&mut self.shared.router());
         }
     }
 }
@@ -58,7 +57,7 @@ impl<'a> Running<'a> {
         self.race.prefer(home);
     }
 
-    /// See [`Probing::set_testified`].
+    /// See [`Race::set_testified`].
     pub(super) fn set_testified(&mut self) {
         self.race.set_testified();
     }

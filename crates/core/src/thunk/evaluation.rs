@@ -22,7 +22,7 @@ use super::protected;
 use super::unwind::catch;
 use super::view::Portion;
 use super::writes::Writes;
-use super::{Operator, OperatorError, Thunk, View};
+use super::{Operator, OperatorError, Thunk};
 use crate::codec::{self, DecodeError, EncodeError};
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Direction, INDEXES_PREFIX, Key, KeyRange, Value};
@@ -31,7 +31,7 @@ use crate::record::Rules;
 use crate::record::marks::Mark;
 use crate::table::recent::Recent;
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Abort, Footprint, ThunkId, Transaction, Versioned};
+use crate::transaction::{Abort, Footprint, ThunkId, Versioned};
 
 /// Pairs of an index and a table.
 pub(crate) type SharedIndexes = std::sync::Arc<[(&'static str, &'static str)]>;

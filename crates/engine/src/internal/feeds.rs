@@ -9,17 +9,8 @@ pub use plimsoll_core::feed::keys::table_of_key;
 pub use plimsoll_core::feed::{Advance, Advanced, FeedName, GroupAdvance, GroupAdvanced};
 use plimsoll_core::key::{Key, KeyRange, Value};
 use plimsoll_core::role::Scope;
-use plimsoll_core::table::{Feed, FeedMark, RowError, Table, range_of};
+use plimsoll_core::table::{Feed, RowError, Table, range_of};
 use plimsoll_core::thunk::Registry;
-
-/// A handle that drives consumers. Only `Plimsoll` implements this.
-pub trait Consuming<E> {
-    /// The next batch, if there is one now.
-    fn poll_feed(&self, consumer: &mut Consumer) -> impl Future<Output = Result<Option<RawBatch>, E>> + Send;
-
-    /// Acknowledges the batch with this mark.
-    fn acknowledge_feed(&self, consumer: &mut Consumer, mark: FeedMark) -> impl Future<Output = Result<(), E>> + Send;
-}
 
 /// The names of the registered feeds, ascending, each with that of its table.
 pub fn feeds(registry: &Registry) -> impl Iterator<Item = (&'static str, &'static str)> {

@@ -134,76 +134,6 @@ enum Probe {
     Answered,
 }
 
-/// How a shell lets dry runs fail over like reads, and ends a race in place. The type is released,
-/// so inherent methods would be promised.
-pub trait Probing {
-    /// Promises to send the probes that this race asks for.
-    #[must_use]
-    fn probing(self) -> Self;
-
-    /// Notes that this read is an attempt at a quorum read. It may wait as long as a promise
-    /// would, but mostly waits for nothing, and so says nothing of how long a quorum takes.
-    fn set_testified(&mut self);
-
-    /// After [`Next::Wait`]: the place to which to send an empty read now, and its mode.
-    fn take_probe(&mut self, now: Monotonic) -> Option<(usize, ReadMode)>;
-
-    /// Notes that the last probe has got its snapshot.
-    fn on_probe_answered(&mut self, router: &mut Router, now: Monotonic);
-
-    /// Whether [`release`](Probing::release) has anything to do. After one answer it has not.
-    fn holds_router(&self) -> bool;
-
-    /// Does what [`Race::end`] does, without moving the race.
-    fn release(&mut self, router: &mut Router);
-}
-
-impl Probing for Race {
-    #[inline]
-    fn probing(mut self) -> Self {
-        self.probe = matches!(self.question.kind, Kind::DryRun(_)).then_some(Probe::NotDue);
-        self
-    }
-
-    fn set_testified(&mut self) {
-        self.is_testified = true;
-    }
-
-    #[inline]
-    fn holds_router(&self) -> bool {
-        self.hedges > 0 || !self.open.is_empty()
-    }
-
-    fn release(&mut self, router: &mut Router) {
-        router.hedges -= std::mem::take(&mut self.hedges);
-        self.open.drain(..).for_each(|(place, _)| router.on_left(place));
-    }
-
-    fn take_probe(&mut self, now: Monotonic) -> Option<(usize, ReadMode)> {
-        let (Some(Probe::Due(place)), Kind::DryRun(mode)) = (self.probe, self.question.kind) else {
-            return None;
-        };
-        self.probe = Some(Probe::Sent(place, now));
-        // The dry run may be waiting for the node's testimony, which its own mode does not name.
-        Some((place, if self.is_testified { ReadMode::Strict } else { mode }))
-    }
-
-    fn on_probe_answered(&mut self, router: &mut Router, now: Monotonic) {
-        let Some(Probe::Sent(probed, at)) = self.probe else {
-            return;
-        };
-        router.on_result(probed, Some(self.read_pace()), now.since(at));
-        self.probe = Some(Probe::Answered);
-        if let Stage::Awaiting { place, .. } = self.stage {
-            self.stage = Stage::Awaiting {
-                place,
-                until: Monotonic::NEVER,
-                was_suspect: false,
-            };
-        }
-    }
-}
-
 #[derive(Debug, Default)]
 struct Round {
     /// The places that are still to be asked, the next one last.
@@ -391,9 +321,57 @@ impl Race {
         self.refusal.as_ref()
     }
 
+    /// Promises to send the probes that this race asks for, so that a dry run fails over like a
+    /// read.
+    #[inline]
+    #[must_use]
+    pub fn probing(mut self) -> Self {
+        self.probe = matches!(self.question.kind, Kind::DryRun(_)).then_some(Probe::NotDue);
+        self
+    }
+
+    /// Notes that this read is an attempt at a quorum read. It may wait as long as a promise
+    /// would, but mostly waits for nothing, and so says nothing of how long a quorum takes.
+    pub fn set_testified(&mut self) {
+        self.is_testified = true;
+    }
+
+    /// Whether [`end`](Self::end) has anything to do. After one answer it has not.
+    #[inline]
+    pub fn holds_router(&self) -> bool {
+        self.hedges > 0 || !self.open.is_empty()
+    }
+
     /// Gives back what the race holds of the router.
-    pub fn end(mut self, router: &mut Router) {
-        self.release(router);
+    pub fn end(&mut self, router: &mut Router) {
+        router.hedges -= std::mem::take(&mut self.hedges);
+        self.open.drain(..).for_each(|(place, _)| router.on_left(place));
+    }
+
+    /// After [`Next::Wait`]: the place to which to send an empty read now, and its mode.
+    pub fn take_probe(&mut self, now: Monotonic) -> Option<(usize, ReadMode)> {
+        let (Some(Probe::Due(place)), Kind::DryRun(mode)) = (self.probe, self.question.kind) else {
+            return None;
+        };
+        self.probe = Some(Probe::Sent(place, now));
+        // The dry run may be waiting for the node's testimony, which its own mode does not name.
+        Some((place, if self.is_testified { ReadMode::Strict } else { mode }))
+    }
+
+    /// Notes that the last probe has got its snapshot.
+    pub fn on_probe_answered(&mut self, router: &mut Router, now: Monotonic) {
+        let Some(Probe::Sent(probed, at)) = self.probe else {
+            return;
+        };
+        router.on_result(probed, Some(self.read_pace()), now.since(at));
+        self.probe = Some(Probe::Answered);
+        if let Stage::Awaiting { place, .. } = self.stage {
+            self.stage = Stage::Awaiting {
+                place,
+                until: Monotonic::NEVER,
+                was_suspect: false,
+            };
+        }
     }
 
     fn is_transaction(&self) -> bool {

@@ -85,8 +85,6 @@ fn a_silent_node_is_left_at_once_and_asked_last_until_nobody_says_so_or_it_answe
 
 #[test]
 fn a_dry_run_leaves_a_node_that_answers_no_probe_and_stays_at_one_that_does() {
-    use super::race::Probing;
-
     let router = &mut Router::new(Reach::Network, NODES);
     let mut call = race(Kind::DryRun(ReadMode::Strict), ms(0)).probing();
     assert_eq!((call.next(router, ms(0)), call.take_probe(ms(0))), (Next::Ask(0), None));

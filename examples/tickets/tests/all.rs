@@ -6,7 +6,7 @@ use plimsoll::schedule::{JOBS, Job};
 use plimsoll::table::Number;
 use plimsoll_sim::Kit;
 use plimsoll_sim::kit::{CallEnd, State};
-use tickets::{Charge, CoolDown, DEMAND, HOLD_LASTS, Hold, SEATS, Sell, Ticket, check_out, reserve};
+use tickets::{Charge, CoolDown, DEMAND, HOLD_LASTS, Hold, SEATS, Sell, Ticket, check_out, registry, reserve};
 
 #[test]
 fn no_seat_is_sold_twice() {
@@ -14,9 +14,7 @@ fn no_seat_is_sold_twice() {
         .swarm_faults()
         .clients(3)
         .seconds(HOLD_LASTS.as_secs_f64() + 5.0)
-        .registered(Hold::TABLE)
-        .registered(Ticket::TABLE)
-        .thunk::<CoolDown>()
+        .registry(registry().unwrap())
         .action::<Charge>(|call, run, _| match call.seat {
             13 => Err(ActionError::Fail("declined".into())),
             _ => Ok(run.key().to_owned()),

@@ -21,6 +21,8 @@ pub(super) struct Kinds {
     thunks: BTreeMap<ThunkId, Kind>,
     pub(super) tables: Tables,
     pub(super) registered: Vec<Definition>,
+    /// The program that the kit was given, to which the rest is added.
+    pub(super) program: Option<Registry>,
 }
 
 #[derive(Clone, Copy)]
@@ -67,13 +69,18 @@ impl Kinds {
     /// the built-in ones. Each thunk is evaluated twice, so that most thunks that are not
     /// deterministic are named at once.
     pub(super) fn registry(&self) -> Registry {
-        let mut registry = Registry::with_builtins();
+        let mut registry = self.program.clone().unwrap_or_else(Registry::with_builtins);
         for (id, kind) in &self.thunks {
             if !registry.contains(id) {
                 (kind.register)(&mut registry);
             }
         }
-        for table in &self.registered {
+        let is_given = |table: &Definition| {
+            self.program
+                .as_ref()
+                .is_some_and(|given| given.contains(&table.thunk()))
+        };
+        for table in self.registered.iter().filter(|table| !is_given(table)) {
             registry.table(table.clone()).unwrap_or_else(|error| panic!("{error}"));
         }
         registry.evaluate_twice();

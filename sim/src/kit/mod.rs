@@ -35,7 +35,7 @@ use std::rc::Rc;
 use plimsoll::action::{Action, ActionError, Run};
 use plimsoll::groups::Rule;
 use plimsoll::table::{Definition, Table, TableKey};
-use plimsoll::thunk::Thunk;
+use plimsoll::thunk::{Registry, Thunk};
 use plimsoll::transaction::{Abort, ThunkId};
 use plimsoll::{Stage, Staging};
 use plimsoll_engine::client::arguments;
@@ -194,6 +194,18 @@ impl Kit {
     #[must_use]
     pub fn seconds(mut self, seconds: impl Into<f64>) -> Self {
         self.load_s = seconds.into();
+        self
+    }
+
+    /// Registers a whole program: the registry with which its database is opened. Its tables become
+    /// steps of the set-up, as with [`Kit::registered`]. An action runs only if [`Kit::action`] says
+    /// what it answers.
+    #[must_use]
+    pub fn registry(mut self, registry: Registry) -> Self {
+        for table in registry.tables() {
+            self = self.registered(table.clone());
+        }
+        self.kinds.program = Some(registry);
         self
     }
 

@@ -10,7 +10,6 @@ use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::error::ReadError;
 use crate::runtime::handle::shared::{DEADLINE, Shared, check_runtime};
 use crate::runtime::mail::code::Code;
-use plimsoll_core::action::Action;
 
 use super::Opening;
 use super::tables;
@@ -20,7 +19,7 @@ use crate::runtime::mail::transport::Channels;
 use crate::runtime::offline::migration;
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::storage::{self, Opened, RUN_BYTES};
-use crate::runtime::setup::thunks::Thunks;
+use crate::runtime::setup::thunks::{Thunks, registration_methods};
 use crate::runtime::setup::{folders, machine};
 use crate::runtime::threads::event_loop::EventLoop;
 use crate::runtime::threads::replica::{self, Parts};
@@ -29,8 +28,7 @@ use crate::runtime::time::{Clocks, wall};
 use plimsoll_core::groups::{GroupMap, Layout, Rule};
 use plimsoll_core::id::{ClusterId, Epoch, GroupId, NodeId, StorageId};
 use plimsoll_core::limits::MEMBERS_MAX;
-use plimsoll_core::table::{Definition, Feed};
-use plimsoll_core::thunk::{Level, QueryFn, Registry, Thunk, ThunkList};
+use plimsoll_core::thunk::{Level, Registry};
 use plimsoll_core::time::Hlc;
 use plimsoll_engine::engine::{Engine, LogWriter, Policy, ReplicaStatus, Shape, Worker};
 use plimsoll_engine::internal::groups::implied_rules;
@@ -118,52 +116,7 @@ impl Builder {
         self
     }
 
-    /// Registers a thunk beside the built-in ones. If it cannot be registered, [`Builder::open`]
-    /// returns the error.
-    pub fn thunk<T: Thunk>(mut self) -> Self {
-        self.thunks.register::<T>();
-        self
-    }
-
-    /// Registers several thunks, as a tuple: `.thunks::<(Open, Transfer, Close)>()`. A crate can
-    /// give all of its thunks one name by a type alias.
-    pub fn thunks<T: ThunkList>(mut self) -> Self {
-        self.thunks.register_all::<T>();
-        self
-    }
-
-    /// Registers an action and the thunk of its `then`. Only a [worker](Plimsoll::worker) runs it.
-    pub fn action<A: Action>(mut self) -> Self {
-        self.thunks.register_action::<A>();
-        self
-    }
-
-    /// Registers a query function.
-    pub fn query<Q: QueryFn>(mut self) -> Self {
-        self.thunks.register_query::<Q>();
-        self
-    }
-
-    /// Registers a table. Opening compares it with the catalog and fails on an unsafe change.
-    /// Its indexes are then built and its migrations run in the background: see
-    /// [`table_ready`](Plimsoll::table_ready).
-    pub fn table(mut self, table: impl Into<Definition>) -> Self {
-        self.thunks.register_table(table.into());
-        self
-    }
-
-    /// Registers a feed, see [`Registry::feed`].
-    pub fn feed<K, V>(mut self, feed: Feed<K, V>) -> Self {
-        self.thunks.register_feed(feed);
-        self
-    }
-
-    /// Replaces all thunks that were registered before. [`Registry::with_builtins`] includes the
-    /// built-in ones.
-    pub fn registry(mut self, registry: Registry) -> Self {
-        self.thunks.replace(registry);
-        self
-    }
+    registration_methods!();
 
     /// Evaluates every thunk twice, and aborts transactions whose thunk is not deterministic, see
     /// [`Registry::evaluate_twice`]. This is the default in builds with debug assertions, but not

@@ -18,12 +18,10 @@ use crate::runtime::remote::common::Common;
 use crate::runtime::remote::directory::Directory;
 use crate::runtime::remote::replica::{Remote, anywhere};
 use crate::runtime::setup::failure::OpenError;
-use crate::runtime::setup::thunks::Thunks;
-use plimsoll_core::action::Action;
+use crate::runtime::setup::thunks::{Thunks, registration_methods};
 use plimsoll_core::groups::Layout;
 use plimsoll_core::id::{GroupId, NodeId};
-use plimsoll_core::table::{Definition, Feed};
-use plimsoll_core::thunk::{QueryFn, Registry, Thunk, ThunkList};
+use plimsoll_core::thunk::Registry;
 use plimsoll_engine::engine::Gate;
 use plimsoll_protocol::{Query, ReadMode};
 
@@ -35,6 +33,7 @@ const ASK_EVERY: Duration = Duration::from_secs(2);
 const LISTEN_AGAIN: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(500)];
 
 /// The options with which a handle on a database elsewhere is opened, see [`Plimsoll::remote`].
+/// The nodes must have the thunks that are registered here too.
 #[must_use = "nothing is opened before `open`"]
 pub struct RemoteBuilder {
     credentials: Credentials,
@@ -73,50 +72,7 @@ impl RemoteBuilder {
         self
     }
 
-    /// Registers a thunk beside those that are registered; the nodes must have it too. If it cannot
-    /// be registered, [`RemoteBuilder::open`] returns the error.
-    pub fn thunk<T: Thunk>(mut self) -> Self {
-        self.thunks.register::<T>();
-        self
-    }
-
-    /// Registers several thunks, as a tuple: `.thunks::<(Open, Transfer, Close)>()`. A crate can
-    /// give all of its thunks one name by a type alias.
-    pub fn thunks<T: ThunkList>(mut self) -> Self {
-        self.thunks.register_all::<T>();
-        self
-    }
-
-    /// Registers an action and the thunk of its `then`. Only a [worker](Plimsoll::worker) runs it.
-    pub fn action<A: Action>(mut self) -> Self {
-        self.thunks.register_action::<A>();
-        self
-    }
-
-    /// Registers a query function. Only calls by name, as over HTTP, need that here.
-    pub fn query<Q: QueryFn>(mut self) -> Self {
-        self.thunks.register_query::<Q>();
-        self
-    }
-
-    /// Registers a table, so that the handle refuses writes that would bypass its indexes. Only the
-    /// nodes change the catalog.
-    pub fn table(mut self, table: impl Into<Definition>) -> Self {
-        self.thunks.register_table(table.into());
-        self
-    }
-
-    /// Registers a feed, see [`Registry::feed`].
-    pub fn feed<K, V>(mut self, feed: Feed<K, V>) -> Self {
-        self.thunks.register_feed(feed);
-        self
-    }
-
-    /// Replaces all thunks that were registered before. The default are the built-in ones.
-    pub fn registry(mut self, registry: Registry) -> Self {
-        self.thunks.replace(registry);
-        self
-    }
+    registration_methods!();
 
     /// Sets how long a call waits for its answer; the default is 10 s. A submitted transaction goes
     /// on after that.

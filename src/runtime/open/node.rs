@@ -29,15 +29,13 @@ use crate::runtime::server::serving::Served;
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::folders;
 use crate::runtime::setup::group_folders::{self, Moving};
-use crate::runtime::setup::thunks::Thunks;
+use crate::runtime::setup::thunks::{Thunks, registration_methods};
 use crate::runtime::setup::{machine, storage};
 use crate::runtime::threads::event_loop::EventLoop;
 use crate::runtime::threads::replica::{self, Parts};
 use crate::runtime::time::Clocks;
-use plimsoll_core::action::Action;
 use plimsoll_core::id::{ClusterId, NodeId};
-use plimsoll_core::table::{Definition, Feed};
-use plimsoll_core::thunk::{QueryFn, Registry, Thunk, ThunkList};
+use plimsoll_core::thunk::Registry;
 use plimsoll_engine::engine::{Budget, Engine, LogWriter, Policy, Shape, Worker};
 use plimsoll_engine::internal::builds::{self, Build};
 use plimsoll_engine::internal::healing;
@@ -172,53 +170,7 @@ impl NodeBuilder {
         self
     }
 
-    /// Registers a thunk beside those that are registered. If it cannot be registered,
-    /// [`NodeBuilder::open`] returns the error.
-    pub fn thunk<T: Thunk>(mut self) -> Self {
-        self.thunks.register::<T>();
-        self
-    }
-
-    /// Registers several thunks, as a tuple: `.thunks::<(Open, Transfer, Close)>()`. A crate can
-    /// give all of its thunks one name by a type alias.
-    pub fn thunks<T: ThunkList>(mut self) -> Self {
-        self.thunks.register_all::<T>();
-        self
-    }
-
-    /// Registers an action and the thunk of its `then`. Only a [worker](Plimsoll::worker) runs it.
-    pub fn action<A: Action>(mut self) -> Self {
-        self.thunks.register_action::<A>();
-        self
-    }
-
-    /// Registers a query function.
-    pub fn query<Q: QueryFn>(mut self) -> Self {
-        self.thunks.register_query::<Q>();
-        self
-    }
-
-    /// Registers a table. Opening fails on an unsafe change, and the catalog takes the
-    /// definition when the
-    /// cluster switches to this build.
-    /// Its indexes are then built and its migrations run in the background: see
-    /// [`table_ready`](Plimsoll::table_ready).
-    pub fn table(mut self, table: impl Into<Definition>) -> Self {
-        self.thunks.register_table(table.into());
-        self
-    }
-
-    /// Registers a feed, see [`Registry::feed`].
-    pub fn feed<K, V>(mut self, feed: Feed<K, V>) -> Self {
-        self.thunks.register_feed(feed);
-        self
-    }
-
-    /// Replaces all thunks that were registered before. The default are the built-in ones.
-    pub fn registry(mut self, registry: Registry) -> Self {
-        self.thunks.replace(registry);
-        self
-    }
+    registration_methods!();
 
     /// Evaluates every thunk twice, and aborts transactions whose thunk is not deterministic, see
     /// [`Registry::evaluate_twice`]: for development and tests.

@@ -1,13 +1,71 @@
-//! The thunks that a builder collects until it opens.
+//! The program that a builder collects until it opens, and the methods by which it does.
 
 use std::sync::LazyLock;
 
 use plimsoll_engine::internal::are_draws_unchanged;
 
 use super::failure::OpenError;
-use plimsoll_core::action::Action;
-use plimsoll_core::table::{Definition, Feed};
-use plimsoll_core::thunk::{QueryFn, Registry, RegistryError, Thunk, ThunkList};
+use plimsoll_core::thunk::{Registry, RegistryError};
+
+/// The methods that register a program, for a builder with a field `thunks` of type [`Thunks`].
+/// Unlike those of a trait, they need no import.
+macro_rules! registration_methods {
+    () => {
+        /// Registers a thunk. If this or any other registration fails, the builder's last call
+        /// returns the error.
+        pub fn thunk<T: plimsoll_core::thunk::Thunk>(mut self) -> Self {
+            self.thunks.change(|registry| registry.register::<T>().map(drop));
+            self
+        }
+
+        /// Registers several thunks, as a tuple: `.thunks::<(Open, Transfer, Close)>()`. A crate
+        /// can give all of its thunks one name by a type alias.
+        pub fn thunks<T: plimsoll_core::thunk::ThunkList>(mut self) -> Self {
+            self.thunks.change(T::register_in);
+            self
+        }
+
+        /// Registers an action and the thunk of its `then`. Only a
+        /// [worker](crate::Plimsoll::worker) runs it.
+        pub fn action<A: plimsoll_core::action::Action>(mut self) -> Self {
+            self.thunks.change(|registry| registry.action::<A>().map(drop));
+            self
+        }
+
+        /// Registers a query function. A remote handle needs that only for calls by name, as over
+        /// HTTP.
+        pub fn query<Q: plimsoll_core::thunk::QueryFn>(mut self) -> Self {
+            self.thunks.change(|registry| registry.query::<Q>().map(drop));
+            self
+        }
+
+        /// Registers a table. An embedded database or a node fails to open if the change of its
+        /// definition is unsafe. The catalog takes the definition when the database opens or the
+        /// cluster switches to this build, and its indexes are then built and its migrations run in
+        /// the background: see [`table_ready`](crate::Plimsoll::table_ready).
+        ///
+        /// A remote handle does not change the catalog, but refuses writes that would bypass the
+        /// table's indexes.
+        pub fn table(mut self, table: impl Into<plimsoll_core::table::Definition>) -> Self {
+            self.thunks.change(|registry| registry.table(table).map(drop));
+            self
+        }
+
+        /// Registers a feed, see [`Registry::feed`](crate::thunk::Registry::feed).
+        pub fn feed<K, V>(mut self, feed: plimsoll_core::table::Feed<K, V>) -> Self {
+            self.thunks.change(|registry| registry.feed(feed).map(drop));
+            self
+        }
+
+        /// Replaces all that was registered before, the built-in thunks too, by this registry.
+        /// [`Registry::with_builtins`](crate::thunk::Registry::with_builtins) includes those.
+        pub fn registry(mut self, registry: plimsoll_core::thunk::Registry) -> Self {
+            self.thunks.replace(registry);
+            self
+        }
+    };
+}
+pub(crate) use registration_methods;
 
 /// The thunks, or why one of them cannot be registered. Opening a database with them returns that
 /// error.
@@ -31,42 +89,12 @@ impl Thunks {
     }
 
     /// The first error is kept until the builder opens.
-    fn change(&mut self, change: impl FnOnce(&mut Registry) -> Result<(), RegistryError>) {
+    pub(crate) fn change(&mut self, change: impl FnOnce(&mut Registry) -> Result<(), RegistryError>) {
         if let Ok(registry) = &mut self.registry
             && let Err(error) = change(registry)
         {
             self.registry = Err(error);
         }
-    }
-
-    /// Adds a thunk.
-    pub(crate) fn register<T: Thunk>(&mut self) {
-        self.change(|registry| registry.register::<T>().map(drop));
-    }
-
-    /// Adds an action.
-    pub(crate) fn register_action<A: Action>(&mut self) {
-        self.change(|registry| registry.action::<A>().map(drop));
-    }
-
-    /// Adds a query function.
-    pub(crate) fn register_query<Q: QueryFn>(&mut self) {
-        self.change(|registry| registry.query::<Q>().map(drop));
-    }
-
-    /// Adds a table.
-    pub(crate) fn register_table(&mut self, table: Definition) {
-        self.change(|registry| registry.table(table).map(drop));
-    }
-
-    /// Adds a feed.
-    pub(crate) fn register_feed<K, V>(&mut self, feed: Feed<K, V>) {
-        self.change(|registry| registry.feed(feed).map(drop));
-    }
-
-    /// Adds several thunks.
-    pub(crate) fn register_all<T: ThunkList>(&mut self) {
-        self.change(T::register_in);
     }
 
     /// [Evaluates all thunks twice](Registry::evaluate_twice), also those that are registered

@@ -19,7 +19,7 @@ use plimsoll_engine::internal::rebuild::{Executable, Gathered, Sources, Stage, c
 use super::first_format;
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::setup::failure::OpenError;
-use crate::runtime::setup::thunks::Thunks;
+use crate::runtime::setup::thunks::{Thunks, registration_methods};
 use crate::runtime::setup::{folders, machine, storage};
 use crate::runtime::threads::stack::EVALUATION_STACK_BYTES;
 use crate::runtime::time::wall;
@@ -27,7 +27,7 @@ use plimsoll_core::codec::Dialect;
 use plimsoll_core::groups::{GroupMap, GroupsError, Layout, Rule};
 use plimsoll_core::id::{GroupId, NodeId, TransactionId};
 use plimsoll_core::key::Key;
-use plimsoll_core::thunk::{Registry, Thunk, ThunkList};
+use plimsoll_core::thunk::Registry;
 use plimsoll_core::time::Hlc;
 use plimsoll_engine::replica::{DiskState, Genesis, Seed, StateOptions, save_layout};
 use regrouping::{Asked, Regrouping, copies_on_first_disk};
@@ -37,6 +37,9 @@ use source::Directories;
 const SCRATCH: &str = "rebuilding";
 
 /// The options with which a database is rebuilt, see [`Plimsoll::rebuild`].
+///
+/// Thunks are needed only for transactions whose results are not on disk, which a clean shutdown
+/// does not leave.
 #[derive(Debug)]
 #[must_use = "nothing is written before `into_embedded` or `into_nodes`"]
 pub struct Rebuild {
@@ -203,24 +206,7 @@ impl Rebuild {
         Self { report, ..self }
     }
 
-    /// Registers a thunk beside the built-in ones. Thunks are needed only for transactions whose
-    /// results are not on disk, which a clean shutdown does not leave.
-    pub fn thunk<T: Thunk>(mut self) -> Self {
-        self.thunks.register::<T>();
-        self
-    }
-
-    /// Registers several thunks, as a tuple.
-    pub fn thunks<T: ThunkList>(mut self) -> Self {
-        self.thunks.register_all::<T>();
-        self
-    }
-
-    /// Replaces all thunks that were registered before.
-    pub fn registry(mut self, registry: Registry) -> Self {
-        self.thunks.replace(registry);
-        self
-    }
+    registration_methods!();
 
     /// For sources of format 1: the prefixes of those keys outside of tables whose values were
     /// written by `put_as`, `encode_value` or the union operator. There may be none.

@@ -9,7 +9,7 @@ use plimsoll::id::TransactionId;
 use plimsoll::key::Value;
 use plimsoll::query::{Query, ReadMode};
 use plimsoll::time::Hlc;
-use plimsoll_core::transaction::{Footprint, Settlement, ThunkId};
+use plimsoll_core::transaction::{Settlement, ThunkId};
 use plimsoll_engine::executor::Status;
 
 pub(crate) use plimsoll_engine::executor::Answer;
@@ -50,15 +50,6 @@ pub enum RequestBody {
         /// The id of the other transaction.
         target: TransactionId,
     },
-    /// Return the keys that a transaction touches over a snapshot.
-    Find {
-        /// The snapshot.
-        mode: ReadMode,
-        /// The registered code.
-        thunk: ThunkId,
-        /// Its encoded arguments.
-        arguments: Value,
-    },
     /// Read a snapshot.
     Read {
         /// The snapshot.
@@ -92,8 +83,6 @@ pub enum ResponseBody {
         /// The values.
         answer: Answer,
     },
-    /// The keys that a transaction would touch.
-    Found(Footprint),
     /// The call certainly did nothing, for this reason.
     Refused(String),
     /// The call may or may not have taken effect, now or later, for this reason.

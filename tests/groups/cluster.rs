@@ -15,7 +15,8 @@ use plimsoll::prelude::*;
 use plimsoll::query::Query;
 use plimsoll::runtime::{NodeBuilder, SubmitError};
 use plimsoll::thunk::Put;
-use plimsoll::transaction::Footprint;
+use plimsoll::transaction::{Footprint, ThunkId};
+use plimsoll_core::thunk::{Guarded, Guards};
 use rand::{RngExt, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use serde::{Deserialize, Serialize};
@@ -261,10 +262,7 @@ async fn chosen_ids_and_live_queries_need_no_group_between_their_keys() {
         [first.next().await.unwrap().output, last.next().await.unwrap().output],
         [None; 2]
     );
-    let (thunk, arguments) = (
-        plimsoll::transaction::ThunkId::of::<Pay>(),
-        plimsoll_engine::client::arguments(&call).unwrap(),
-    );
+    let (thunk, arguments) = (ThunkId::of::<Pay>(), plimsoll_engine::client::arguments(&call).unwrap());
     for held in 1..=6 {
         assert_eq!(db.submit_as(db.id_for(&call), &call).await.unwrap().output, held);
         assert_eq!(first.next().await.unwrap().output, Some(held));
@@ -288,19 +286,11 @@ async fn groups_with_different_code_are_stopped_until_an_administrator_resumes_t
     let first = node(&cluster, 1).thunk::<Mark<1>>().open().await.unwrap();
     let second = node(&cluster, 2).thunk::<Mark<2>>().open().await.unwrap();
     let client = client(&cluster, 1).await;
-    // Only a record without the wrapper is still run by both groups.
-    let earlier = Plimsoll::remote(cluster.credentials(None))
-        .node(1, cluster.address(1))
-        .deadline(PATIENCE)
-        .registry(plimsoll::thunk::Registry::with_builtins().without_wrapper());
-    earlier
-        .thunk::<Mark<1>>()
-        .open()
-        .await
-        .unwrap()
-        .submit(&Mark::<1>)
-        .await
-        .unwrap();
+    // Only a record that names no runner is run by both groups, such as a guarded one of level 2.
+    client.register::<Mark<1>>().await.unwrap();
+    let arguments = plimsoll::encode_value(&Mark::<1>).unwrap();
+    let guarded = Guarded::new(&ThunkId::of::<Mark<1>>(), arguments, Guards::default(), None);
+    client.submit(&guarded).await.unwrap();
     let has_dump = |node: u32| {
         let files = std::fs::read_dir(cluster.folder.join(format!("node-{node}")))
             .unwrap()

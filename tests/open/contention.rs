@@ -58,20 +58,18 @@ async fn the_time_of_a_transaction_may_be_part_of_an_index_key_also_behind_a_sta
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_key_discovery_every_insert_still_gets_a_number_of_its_own() {
-    for method in [Method::Groups, Method::Unwrapped] {
-        let database = method.open().await;
-        let thunk = insert(0);
-        let all = join_all((0..12).map(|_| database.submit(&thunk))).await;
-        let mut numbers = Vec::new();
-        for committed in all.into_iter().map(Result::unwrap) {
-            assert!(method == Method::Unwrapped || committed.output.1 == committed.id.as_u128());
-            numbers.push(committed.output.0);
-        }
-        numbers.sort_unstable();
-        assert_eq!(numbers, Vec::from_iter(1..=12), "{method:?}");
-        database.shutdown().await;
+async fn with_groups_every_insert_still_gets_a_number_of_its_own() {
+    let database = Method::Groups.open().await;
+    let thunk = insert(0);
+    let all = join_all((0..12).map(|_| database.submit(&thunk))).await;
+    let mut numbers = Vec::new();
+    for committed in all.into_iter().map(Result::unwrap) {
+        assert_eq!(committed.output.1, committed.id.as_u128());
+        numbers.push(committed.output.0);
     }
+    numbers.sort_unstable();
+    assert_eq!(numbers, Vec::from_iter(1..=12));
+    database.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

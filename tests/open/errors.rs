@@ -1,13 +1,14 @@
 //! What goes wrong in a transaction is told in the terms of its caller, and scans cost what they
 //! read.
 
-use plimsoll::limits::KEY_BYTES_MAX;
+use plimsoll::limits::{KEY_BYTES_MAX, RECORD_BYTES_MAX};
 use plimsoll::prelude::*;
 use plimsoll::role::Client;
-use plimsoll::runtime::StagedError;
-use plimsoll::thunk::Put;
+use plimsoll::runtime::{DryRunError, StagedError};
+use plimsoll::thunk::{Put, Registry};
 use plimsoll::transaction::{Outcome, ThunkId};
 use plimsoll::{decode_value, encode_value};
+use plimsoll_core::codec::encoded_len;
 use plimsoll_engine::client;
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -25,22 +26,14 @@ async fn errors_and_traces_name_the_thunk_and_no_wrapper() {
         let long = write_at(Key::new(vec![b'k'; KEY_BYTES_MAX + 1]));
         let told = database.submit(&long).await.unwrap_err().to_string();
         assert!(told.contains("write_at v1") && told.contains("4097 bytes"), "{told}");
-        if method != Method::Unwrapped {
-            let system = write_at(Key::new(b"\xff\xffreservations"));
-            let told = database.submit(&system).await.unwrap_err().to_string();
-            assert!(
-                told.contains("write_at v1") && told.contains("reserved for Plimsoll"),
-                "{told}"
-            );
-        }
-        match database.submit(&bump(10_001)).await {
-            Ok(_) => assert_ne!(
-                method,
-                Method::Unwrapped,
-                "only key discovery has a footprint to outgrow"
-            ),
-            Err(error) => assert!(error.to_string().contains("bump v1"), "{error}"),
-        }
+        let system = write_at(Key::new(b"\xff\xffreservations"));
+        let told = database.submit(&system).await.unwrap_err().to_string();
+        assert!(
+            told.contains("write_at v1") && told.contains("reserved for Plimsoll"),
+            "{told}"
+        );
+        let beyond_a_footprint = database.submit(&bump(10_001)).await;
+        beyond_a_footprint.expect("an open transaction has no footprint to outgrow");
         database.shutdown().await;
     }
 }
@@ -160,10 +153,8 @@ async fn a_reason_comes_back_as_its_own_type_and_as_no_other() {
         for abort in [abort_of(open), abort_of(declared), abort_of::<()>(Err(of_stage))] {
             assert_eq!(abort.reason(), Some(PayError::Frozen), "{method:?}");
             assert_eq!(abort.reason(), Some(Extended::Frozen), "{method:?}");
-            if method != Method::Unwrapped {
-                assert_eq!((abort.reason::<LoginError>(), abort.reason::<Namesake>()), (None, None));
-                assert_eq!(abort, Abort::because(&PayError::Frozen));
-            }
+            assert_eq!((abort.reason::<LoginError>(), abort.reason::<Namesake>()), (None, None));
+            assert_eq!(abort, Abort::because(&PayError::Frozen));
             let Abort::Declined { reason, .. } = abort else {
                 panic!("{abort}")
             };
@@ -196,6 +187,58 @@ fn records_without_the_wrapper_keep_their_costs_and_their_reasons() {
     let (text, reason) = (PayError::Frozen.to_string(), encode_value(&PayError::Frozen).unwrap());
     let paid = outcome(2, ThunkId::of::<PayDeclared>(), encode_value(&pay_declared()).unwrap());
     assert_eq!(paid, Outcome::Aborted(Abort::Declined { text, reason }));
+}
+
+#[thunk(writes("length"))]
+fn measure(tx: &mut Evaluation<'_>, text: &str) -> Result<(), Abort> {
+    tx.put(&"length".into(), text.len().to_string().as_str().into())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_declared_call_that_fits_only_without_the_wrapper_is_refused_as_too_large() {
+    let database = crate::shape::builder().thunk::<Measure>().open().await.unwrap();
+    let call = |length| measure("x".repeat(length));
+    let bare = |length| {
+        let arguments = client::arguments(&call(length)).unwrap();
+        client::admit(
+            &database.registry(),
+            database.next_id(),
+            ThunkId::of::<Measure>(),
+            arguments,
+        )
+    };
+    let short = RECORD_BYTES_MAX - 1_000;
+    let largest = short + RECORD_BYTES_MAX - encoded_len(&bare(short).unwrap());
+    bare(largest).unwrap();
+    let Err(SubmitError::Invalid(refused)) = database.submit(&call(largest)).await else {
+        panic!("it was not refused")
+    };
+    let told = refused.to_string();
+    assert!(
+        told.contains("measure v1") && told.contains("split the transaction"),
+        "{told}"
+    );
+    assert_eq!(
+        database.dry_run(&call(largest)).await,
+        Err(DryRunError::Invalid(refused))
+    );
+    assert_eq!(database.get("length").await.unwrap(), None);
+    database.submit(&call(short)).await.unwrap();
+    database.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_program_without_the_built_in_thunks_runs_its_own() {
+    let builder = crate::shape::builder().registry(Registry::new());
+    let database = builder.thunks::<(Measure, Append)>().open().await.unwrap();
+    database.submit(&measure("four")).await.unwrap();
+    assert_eq!(database.get("length").await.unwrap(), Some("4".into()));
+    database.submit(&append(1)).await.unwrap();
+    database.staged(async |_| Ok(append(1))).await.unwrap();
+    assert_eq!(database.scan(ROWS.all(), 9).await.unwrap().len(), 2);
+    let entries = vec![("length".into(), "0".into())];
+    database.submit(&Put { entries }).await.unwrap_err();
+    database.shutdown().await;
 }
 
 #[derive(Clone, Debug, Serialize)]

@@ -5,6 +5,7 @@
 
 mod contention;
 mod errors;
+mod old_records;
 mod reservations;
 mod speculation;
 mod support;

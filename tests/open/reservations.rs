@@ -70,7 +70,6 @@ impl Rig {
                     Told::Rows(at_ms(self.ms), found)
                 }
                 Ask::Pause(_) => Told::Passed,
-                Ask::Find(..) => panic!("an open transaction has no first run"),
             };
             mailbox.answer(id, told);
         }

@@ -28,7 +28,7 @@ pub(super) fn score(tx: &mut Evaluation<'_>, id: u64) -> Result<(), Abort> {
     PLAYERS.put(tx, id, &(score + 1))
 }
 
-/// Its index key is made of the transaction's time, which key discovery cannot know.
+/// Its index key is made of the transaction's time, which no dry run can know.
 #[thunk]
 pub(super) fn lease(tx: &mut Evaluation<'_>, id: u64) -> Result<(), Abort> {
     let now = tx.now().hlc;
@@ -58,21 +58,18 @@ pub(super) fn registry() -> Registry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Method {
     Open,
-    /// By key discovery, because it has groups.
+    /// With claims, because it has groups.
     Groups,
-    /// By key discovery, in the records of a release without the wrapper.
-    Unwrapped,
 }
 
 impl Method {
-    pub(super) const ALL: [Self; 3] = [Self::Open, Self::Groups, Self::Unwrapped];
+    pub(super) const ALL: [Self; 2] = [Self::Open, Self::Groups];
 
     pub(super) async fn open(self) -> Plimsoll {
         let builder = crate::shape::builder().deadline(crate::loopback::PATIENCE);
         let builder = match self {
             Self::Open => builder.registry(registry()),
             Self::Groups => builder.registry(registry()).groups(2),
-            Self::Unwrapped => builder.registry(registry().without_wrapper()),
         };
         builder.open().await.unwrap()
     }

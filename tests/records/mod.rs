@@ -116,8 +116,7 @@ pub(crate) fn record_of(hlc: Hlc, node: u32, transaction: Transaction) -> Stampe
 /// The transaction in which a handle with this registry submits a thunk first.
 pub(crate) fn as_submitted<T: Thunk>(registry: &Registry, id: TransactionId, thunk: &T) -> Transaction {
     let (thunk, arguments) = (ThunkId::of::<T>(), client::arguments(thunk).expect("plain data"));
-    let wrapped = client::admit_wrapped(registry, id, &thunk, &arguments).expect("a sound transaction");
-    wrapped.unwrap_or_else(|| client::admit(registry, id, thunk, arguments).expect("a sound transaction"))
+    client::admit_call(registry, id, &thunk, &arguments).expect("a sound transaction")
 }
 
 pub(crate) fn batch(records: &[&Stamped], upto: Hlc) -> Batch {

@@ -14,7 +14,7 @@ use plimsoll::table::Definition;
 use plimsoll::table::catalog::{TABLES, TableState};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::{Outcome, ThunkId, Versioned};
-use plimsoll_core::thunk::{Portion, Put, Registry, View, Wrapped};
+use plimsoll_core::thunk::{Keys, Portion, Put, Registry, View, Wrapped};
 use plimsoll_engine::client::admit;
 use plimsoll_engine::internal::{Administer, OwnTable, is_protected, level, stamp};
 
@@ -104,7 +104,7 @@ impl Stepped {
     }
 
     fn evaluate(&mut self, registry: &Registry, thunk: ThunkId, arguments: Value) -> Result<(), String> {
-        let wrapped = Wrapped::discovering(thunk, arguments, None).encode();
+        let wrapped = Wrapped::new(thunk, arguments, Keys::Declared).encode();
         let mut record = admit(registry, Plimsoll::new_id(), Wrapped::id(), wrapped).unwrap();
         stamp(&mut record, level(self.level));
         // A real database does not go on with a build before it declares the table again.

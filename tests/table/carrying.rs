@@ -7,7 +7,7 @@ use plimsoll::limits::VALUE_BYTES_MAX;
 use plimsoll::prelude::*;
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::{Outcome, ThunkId, Versioned};
-use plimsoll_core::thunk::{Direction, Get, Portion, Put, Registry, View, Wrapped};
+use plimsoll_core::thunk::{Direction, Get, Keys, Portion, Put, Registry, View, Wrapped};
 use plimsoll_engine::client::admit;
 use plimsoll_engine::internal::{level, stamp};
 use serde::{Deserialize, Serialize};
@@ -193,7 +193,7 @@ fn a_record_of_level_3_still_takes_such_a_value_for_expired() {
         keys: vec!["files/1".into()],
     })
     .unwrap();
-    let wrapped = Wrapped::discovering(ThunkId::of::<Get>(), get, None).encode();
+    let wrapped = Wrapped::new(ThunkId::of::<Get>(), get, Keys::Declared).encode();
     let mut record = admit(&registry, Plimsoll::new_id(), Wrapped::id(), wrapped).unwrap();
     for (number, seen) in [(3, None), (4, Some(Value::new(LIKE_EXPIRED)))] {
         stamp(&mut record, level(number));

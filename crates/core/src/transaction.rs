@@ -345,8 +345,8 @@ pub enum Abort {
         /// The reason, encoded.
         reason: Value,
     },
-    /// The thunk needed a key that [key discovery](crate::thunk::Thunk::FINDS_KEYS) had not found.
-    /// This ends one attempt only.
+    /// The thunk needed a key that a dry run had not found for it. This ends one attempt only, and
+    /// only records of levels 2 and 3 end so.
     #[error("it needs the key {key}, which was not found beforehand: submit it again, under the same id")]
     KeyMissed {
         /// The key, or the first key of a range.

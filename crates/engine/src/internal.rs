@@ -56,10 +56,7 @@ pub fn index_owner(registry: &Registry, index: &str) -> Option<&'static str> {
 
 /// Makes a registry stand for the release of `level`, in tests of upgrades.
 pub fn registry_at(registry: Registry, level: Level) -> Registry {
-    match level < Level::WRAPPER {
-        true => registry.without_wrapper(),
-        false => registry.without_levels_above(level),
-    }
+    registry.without_levels_above(level)
 }
 
 /// A table as one build of a program has it.

@@ -15,7 +15,7 @@ use plimsoll_core::table::Table;
 use plimsoll_core::thunk::{Evaluation, Registry, Thunk};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Abort, Footprint, Outcome, Record, Settlement, ThunkId, Transaction};
-use plimsoll_engine::client::{admit_dry_run, admit_wrapped, arguments};
+use plimsoll_engine::client::{admit_call, admit_dry_run, arguments};
 use plimsoll_engine::executor::{Participant, SerialExecutor};
 use plimsoll_engine::internal::groups::claim;
 use plimsoll_store::{MemoryVersions, Versions};
@@ -169,10 +169,10 @@ impl World {
                 arguments(&Program((0..steps).map(step).collect())).unwrap(),
             )
         };
-        let tried = admit_dry_run(&self.registry, id, (&thunk, &arguments), true).unwrap();
+        let tried = admit_dry_run(&self.registry, id, &thunk, &arguments).unwrap();
         let found = self.serial.dry_run(&tried, self.now).unwrap().unwrap().found;
         Call {
-            transaction: admit_wrapped(&self.registry, id, &thunk, &arguments).unwrap().unwrap(),
+            transaction: admit_call(&self.registry, id, &thunk, &arguments).unwrap(),
             touched: (!is_declared).then(|| if dice.one_in(12) { Footprint::new() } else { found }),
             missed: Vec::new(),
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use plimsoll::query::ReadMode;
 use plimsoll_core::thunk::Wrapped;
-use plimsoll_engine::client::admit_wrapped;
+use plimsoll_engine::client::admit_call;
 use plimsoll_engine::internal::groups::destination;
 use plimsoll_workload::history::function;
 
@@ -187,7 +187,7 @@ impl Fleet {
                 let id = steered.map_or(id, |steering| steering.id);
                 // An invalid call stays as it is, and its node refuses it.
                 let (thunk, arguments) = registry
-                    .and_then(|registry| admit_wrapped(registry, id, &thunk, &arguments).ok()?)
+                    .and_then(|registry| admit_call(registry, id, &thunk, &arguments).ok())
                     .map_or((thunk, arguments), |wrapped| (wrapped.thunk, wrapped.arguments));
                 let request = Request::Submit {
                     id,
@@ -197,7 +197,6 @@ impl Fleet {
                 (request, RequestBody::Submit { id, thunk, arguments })
             }
             Ask::Read { mode, query } => (Request::Read, RequestBody::Read { mode, query }),
-            Ask::Find { mode, thunk, arguments } => (Request::Read, RequestBody::Find { mode, thunk, arguments }),
             Ask::Pause(time) => unreachable!("a pause of {time:?} is not sent"),
         }
     }

@@ -316,13 +316,10 @@ pub(super) fn told(request: &Request, resolver: Option<TransactionId>, body: Res
             Known::Expired => Ok(expired()),
         },
         (ResponseBody::Rows { at, answer }, None) => Ok(Told::Reply(Reply::Rows { at, answer })),
-        (ResponseBody::Found(found), None) => Ok(Told::Reply(Reply::Found(found))),
         (ResponseBody::Settled(_) | ResponseBody::Status(_), None) => {
             Err("a read was answered as a transaction".to_owned())
         }
-        (ResponseBody::Rows { .. } | ResponseBody::Found(_), Some(_)) => {
-            Err("a transaction was answered as a read".to_owned())
-        }
+        (ResponseBody::Rows { .. }, Some(_)) => Err("a transaction was answered as a read".to_owned()),
     }
 }
 

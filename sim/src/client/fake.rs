@@ -170,7 +170,6 @@ impl<S: FnMut(u64, usize, &ClientRequest) -> Reaction> Fake<S> {
                 }
             }
             RequestBody::Resolve { id, target } => resolve(id, target),
-            RequestBody::Find { thunk, .. } => unreachable!("no workload has the keys of {thunk} found"),
             RequestBody::Status { id } => return ResponseBody::Status(self.executor.status(id)),
             RequestBody::Read { query, .. } => {
                 let answer = self.executor.read(hlc, &query).expect("nothing is collected so soon");

@@ -14,7 +14,7 @@ use plimsoll::id::TransactionId;
 use plimsoll::key::Value;
 use plimsoll::query::{Query, ReadMode};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Abort, Footprint, ThunkId};
+use plimsoll::transaction::{Abort, ThunkId};
 use plimsoll_workload::history::MicroOperation;
 use plimsoll_workload::random::Stream;
 use plimsoll_workload::{Call, Work, Workload};
@@ -118,8 +118,6 @@ pub enum Reply {
         /// The content of the snapshot.
         answer: Answer,
     },
-    /// The keys that a transaction would touch.
-    Found(Footprint),
     /// A node refused the request: it did nothing.
     Refused(String),
     /// It is not known, and never will be, whether the request took effect or will.
@@ -154,15 +152,6 @@ pub enum Ask {
         /// What to read of it.
         query: Query,
     },
-    /// Find the keys that a transaction touches.
-    Find {
-        /// The snapshot to use.
-        mode: ReadMode,
-        /// The registered code.
-        thunk: ThunkId,
-        /// Its encoded arguments.
-        arguments: Value,
-    },
     /// Pause for this long.
     Pause(Duration),
 }
@@ -181,7 +170,7 @@ impl Reply {
     pub fn is_answer(&self) -> bool {
         matches!(
             self,
-            Self::Committed { .. } | Self::Aborted(_) | Self::Stale { .. } | Self::Rows { .. } | Self::Found(_)
+            Self::Committed { .. } | Self::Aborted(_) | Self::Stale { .. } | Self::Rows { .. }
         )
     }
 
@@ -192,7 +181,7 @@ impl Reply {
             Self::Rows { at, .. } => End::Ok(Timestamp::last_at(*at)),
             Self::Aborted(Abort::Cancelled { .. }) => End::Aborted(CANCELLED.to_owned()),
             Self::Aborted(abort) | Self::Stale { abort, .. } => End::Aborted(abort.to_string()),
-            Self::Passed | Self::Found(_) => unreachable!("{self:?} ends no call by itself"),
+            Self::Passed => unreachable!("{self:?} ends no call by itself"),
             Self::Refused(reason) => End::Refused(reason.clone()),
             Self::Unknown(reason) => End::Unknown(reason.clone()),
         }

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use plimsoll::id::TransactionId;
 use plimsoll::key::Value;
-use plimsoll_core::thunk::{Registry, Reserve, Thunk, Wrapped};
-use plimsoll_core::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_core::thunk::{Registry, Reserve, Thunk};
+use plimsoll_core::transaction::{Abort, Outcome, Settlement, ThunkId};
 use plimsoll_engine::client::staged::{
     self, Ask as Asked, AskId, End as StagedEnd, Ended, Mailbox, Stage, Staging, Told,
 };
@@ -170,16 +170,6 @@ impl StagedScript {
         let ask = match asked {
             Asked::Read(mode, query) => Ask::Read { mode, query },
             Asked::Pause(time) => Ask::Pause(time),
-            Asked::Find(
-                mode,
-                Transaction {
-                    id, thunk, arguments, ..
-                },
-            ) => {
-                let wrapped = Wrapped::of(&thunk, &arguments);
-                let arguments = wrapped.map_or(arguments, |wrapped| wrapped.seeing(id).encode());
-                Ask::Find { mode, thunk, arguments }
-            }
             Asked::Submit(transaction) => {
                 self.invoked = self.noted.steps().invoked;
                 Ask::Submit {
@@ -253,7 +243,6 @@ impl Script for StagedScript {
             Reply::Committed { at, output } => settled(at, Outcome::Committed(output)),
             Reply::Stale { at, abort } => settled(at, Outcome::Aborted(abort)),
             Reply::Passed => Told::Passed,
-            Reply::Found(found) => Told::Found(found),
             // A read or a reservation without an answer has written nothing that counts.
             Reply::Unknown(why) if !self.is_end => return Ok(Next::Done(Ending::of(End::Refused(why)))),
             // A transaction that was refused or cancelled, or is in doubt, ends all of it. The

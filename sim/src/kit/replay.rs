@@ -284,7 +284,7 @@ impl Replay<'_> {
                 (Reply::Committed { .. } | Reply::Aborted(_) | Reply::Stale { .. }, _) => false,
                 // The transaction did nothing, and so has no place; or the client does not know.
                 (Reply::Refused(_), replayed) => replayed.is_none(),
-                (Reply::Unknown(_) | Reply::Rows { .. } | Reply::Found(_) | Reply::Passed, _) => true,
+                (Reply::Unknown(_) | Reply::Rows { .. } | Reply::Passed, _) => true,
             };
             if !agrees {
                 let text = {
@@ -321,7 +321,7 @@ impl Replay<'_> {
             Reply::Aborted(abort) | Reply::Stale { abort, .. } => format!("aborted: {abort}"),
             Reply::Refused(why) => format!("refused: {why}"),
             Reply::Unknown(why) => format!("unknown: {why}"),
-            Reply::Rows { .. } | Reply::Found(_) => "rows".to_owned(),
+            Reply::Rows { .. } => "rows".to_owned(),
             Reply::Passed => "time has passed".to_owned(),
         }
     }

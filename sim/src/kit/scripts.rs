@@ -12,7 +12,7 @@ use plimsoll::query::ReadMode;
 use plimsoll::transaction::{Abort, ThunkId};
 use plimsoll::{Stage, Staging};
 use plimsoll_core::thunk::{Registry, Thunk, unwrapped};
-use plimsoll_engine::client::admit_wrapped;
+use plimsoll_engine::client::admit_call;
 use plimsoll_workload::history::MicroOperation;
 use plimsoll_workload::random::{Seed, Stream};
 
@@ -40,17 +40,17 @@ pub(super) struct Drawn {
 }
 
 impl Drawn {
-    /// The record in which a handle would submit it first. It stays as it is if that has no
-    /// wrapper, or if it is not valid, which its node will say.
+    /// The record in which a handle would submit it first. It stays as it is if it is not valid,
+    /// which its node will say.
     pub(super) fn wrapped(self, registry: &Registry) -> Self {
-        match admit_wrapped(registry, TransactionId::from_u128(0), &self.thunk, &self.arguments) {
-            Ok(Some(transaction)) => Self {
+        match admit_call(registry, TransactionId::from_u128(0), &self.thunk, &self.arguments) {
+            Ok(transaction) => Self {
                 thunk: transaction.thunk,
                 arguments: transaction.arguments,
                 finds_keys: false,
                 ..self
             },
-            Ok(None) | Err(_) => self,
+            Err(_) => self,
         }
     }
 }
@@ -319,7 +319,7 @@ impl Script for InStages {
             seen.replies.insert(*id, reply.clone());
         }
         let mut next = self.stages.next(event)?;
-        if let Next::Ask(Ask::Submit { thunk, arguments } | Ask::Find { thunk, arguments, .. }) = &mut next {
+        if let Next::Ask(Ask::Submit { thunk, arguments }) = &mut next {
             self.setting.name(thunk, arguments);
         }
         Ok(next)

@@ -65,7 +65,7 @@ impl Seen {
                     (*id, Submitted::Thunk { thunk, arguments })
                 }
                 RequestBody::Resolve { id, target } => (*id, Submitted::Resolve { target: *target }),
-                RequestBody::Status { .. } | RequestBody::Read { .. } | RequestBody::Find { .. } => continue,
+                RequestBody::Status { .. } | RequestBody::Read { .. } => continue,
             };
             let is_thunk = matches!(submitted, Submitted::Thunk { .. });
             if self.submitted.insert(id, submitted).is_none() && is_thunk {

@@ -79,9 +79,7 @@ impl<'a> Told<'a> {
                 },
                 Some(Reply::Aborted(abort) | Reply::Stale { abort, .. }) => CallEnd::Nothing(abort.to_string()),
                 Some(Reply::Refused(why)) => CallEnd::Nothing(why.clone()),
-                Some(Reply::Unknown(_) | Reply::Rows { .. } | Reply::Found(_) | Reply::Passed) | None => {
-                    CallEnd::Unknown
-                }
+                Some(Reply::Unknown(_) | Reply::Rows { .. } | Reply::Passed) | None => CallEnd::Unknown,
             },
         })
     }

@@ -100,7 +100,6 @@ impl Library {
             RequestBody::Resolve { .. } => (Kind::Transaction, 0),
             RequestBody::Status { .. } => (Kind::Read(ReadMode::Snapshot), 0),
             RequestBody::Read { mode, .. } => (Kind::Read(*mode), 0),
-            RequestBody::Find { mode, .. } => (Kind::DryRun(*mode), 0),
         };
         let question = Question {
             kind,

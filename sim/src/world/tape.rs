@@ -184,7 +184,7 @@ impl Tape {
         let id = match request.body {
             RequestBody::Submit { id, .. } | RequestBody::Status { id } => Some(id),
             RequestBody::Resolve { target, .. } => Some(target),
-            RequestBody::Find { .. } | RequestBody::Read { .. } => None,
+            RequestBody::Read { .. } => None,
         };
         if self.window.contains(&sent_us) {
             self.nodes.iter_mut().for_each(|known| known.lacks.extend(id));
@@ -284,7 +284,6 @@ fn in_words(answer: &ResponseBody) -> String {
         },
         ResponseBody::Rows { at, .. } => format!("the state as of {:.3} s", position_ms(*at) / 1e3),
         ResponseBody::Status(_) => "its status".to_owned(),
-        ResponseBody::Found(_) => "its keys".to_owned(),
         ResponseBody::Refused(why) => format!("refused: {why}"),
         ResponseBody::Unknown(why) => format!("unknown: {why}"),
     }

@@ -168,7 +168,7 @@ impl Clients for Writers {
                 );
                 self.strict_reads += 1;
             }
-            other @ (ResponseBody::Status(_) | ResponseBody::Found(_)) => {
+            other @ ResponseBody::Status(_) => {
                 unreachable!("nobody asked, but {other:?} came")
             }
             ResponseBody::Refused(why) => {

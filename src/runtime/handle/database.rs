@@ -22,14 +22,14 @@ use plimsoll_core::id::GroupId;
 use plimsoll_core::id::{Epoch, NodeId, TransactionId};
 use plimsoll_core::key::{Key, KeyRange, Value};
 use plimsoll_engine::client;
-use plimsoll_engine::client::failover::{Failure, Kind, Miss, Question, lacks_wrapper};
+use plimsoll_engine::client::failover::{Failure, Kind, Miss, Question};
 use plimsoll_engine::engine::{Answer, Call};
 use plimsoll_engine::executor::{self, Known, SnapshotError, Status};
-use plimsoll_protocol::{Change, Refusal, Reply};
+use plimsoll_protocol::{Change, Reply};
 
 use crate::runtime::time::wall;
 use plimsoll_core::thunk::ignored::Ignored;
-use plimsoll_core::thunk::{Registry, Resolution, Thunk};
+use plimsoll_core::thunk::{Registry, Resolution, Thunk, Wrapped};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Abort, Footprint, LOG_TARGET, Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_engine::internal::client::{is_plainly_open, output_as, wrap_unchecked};
@@ -260,8 +260,7 @@ impl Plimsoll {
         }
     }
 
-    /// Settles a thunk without stages: in the wrapper if the cluster takes that, and otherwise as
-    /// the release before would. Without a `given` id it makes one.
+    /// Settles a thunk without stages. Without a `given` id it makes one.
     #[inline(never)]
     fn settle_thunk<'a>(
         &'a self,
@@ -278,44 +277,36 @@ impl Plimsoll {
                 is_plainly_open,
             } = call;
             let (registry, began) = (self.registry(), Instant::now());
-            let ((id, group, partition), mut first) = (self.steer(&registry, given, (thunk, arguments)), None);
-            let admit = || client::admit_wrapped(&registry, id, thunk, arguments);
+            let (id, group, partition) = self.steer(&registry, given, (thunk, arguments));
+            let admit = || client::admit_call(&registry, id, thunk, arguments);
             let may_skip = is_plainly_open || self.needs_no_footprint();
             let unchecked = may_skip
                 .then(|| wrap_unchecked(&registry, id, (thunk, arguments), is_plainly_open))
                 .flatten();
-            let (is_unchecked, may_wrap) = (unchecked.is_some(), self.shared.may_wrap());
-            if may_wrap && let Some(transaction) = &mut unchecked.map_or_else(admit, |one| Ok(Some(one)))? {
-                if given.is_some_and(|id| self.may_predate_opening(id))
-                    && let Some(settlement) = Box::pin(self.settled_before_opening(transaction.clone())).await?
-                {
-                    let is_sole = false;
-                    return Ok(Settled { settlement, is_sole });
-                }
-                match self.race_for(transaction, group, partition).await {
-                    // If the call itself is at fault, that is the error. It may also fit only
-                    // without the wrapper.
-                    Err(SubmitError::Refused(_) | SubmitError::Unavailable(_))
-                        if is_unchecked && admit()?.is_none() => {}
-                    Err(SubmitError::Refused(refusal)) if lacks_wrapper(&refusal) => {}
-                    // Below level 4, keys must be discovered.
-                    Err(SubmitError::Refused(Refusal::NotWithGroups { .. })) if registry.finds_keys(thunk) => {}
-                    Ok(Settled { settlement, .. }) if settlement.ends_attempt() && registry.finds_keys(thunk) => {
-                        first = Some(settlement)
-                    }
-                    ended => return ended,
-                }
+            let is_unchecked = unchecked.is_some();
+            let mut transaction = unchecked.map_or_else(admit, Ok)?;
+            // The home of a plain built-in thunk follows from its keys, which no edit changes.
+            let is_wrapped = Wrapped::is(&transaction.thunk);
+            let group = group.filter(|_| is_wrapped);
+            if given.is_some_and(|id| self.may_predate_opening(id))
+                && is_wrapped
+                && let Some(settlement) = Box::pin(self.settled_before_opening(transaction.clone())).await?
+            {
+                let is_sole = false;
+                return Ok(Settled { settlement, is_sole });
             }
-            if !registry.finds_keys(thunk) {
-                let mut transaction =
-                    client::admit(&registry, id, thunk.clone(), registry.bare_arguments(thunk, arguments))?;
-                return self.race_for(&mut transaction, None, None).await;
-            }
+            let first = match self.race_for(&mut transaction, group, partition).await {
+                Err(error @ (SubmitError::Refused(_) | SubmitError::Unavailable(_))) if is_unchecked => {
+                    // If the call itself is at fault, that is the error.
+                    admit()?;
+                    return Err(error);
+                }
+                Ok(Settled { settlement, .. }) if settlement.ends_attempt() && registry.finds_keys(thunk) => settlement,
+                ended => return ended,
+            };
             // Each call copies its future several times, so the rarer ways are kept out of it.
-            let is_free = given.is_none() && first.is_none();
-            let settlement =
-                Box::pin(self.settle_in_attempts((id, is_free), (thunk.clone(), arguments.clone()), first, began))
-                    .await?;
+            let called = (thunk.clone(), arguments.clone());
+            let settlement = Box::pin(self.settle_in_attempts(id, called, first, began)).await?;
             let is_sole = false;
             Ok(Settled { settlement, is_sole })
         };
@@ -407,9 +398,6 @@ impl Plimsoll {
             }
             Err(failure) => failure,
         };
-        if running.race().refusal().is_some_and(lacks_wrapper) {
-            self.shared.on_no_wrapper();
-        }
         let why = match failure {
             Failure::Refused(refusal) => return Err(SubmitError::Refused(self.explained(refusal).await)),
             Failure::Stopped => return Err(Unavailable::Stopped.into()),

@@ -15,7 +15,7 @@ use plimsoll_core::thunk::Thunk;
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::{Abort, Outcome, ThunkId, Transaction};
 use plimsoll_engine::client;
-use plimsoll_engine::client::failover::{Kind, lacks_wrapper};
+use plimsoll_engine::client::failover::Kind;
 use plimsoll_engine::engine::{Answer, Call, Tried};
 use plimsoll_protocol::ReadMode;
 
@@ -75,14 +75,8 @@ impl Plimsoll {
         thunk: &ThunkId,
         arguments: &Value,
     ) -> Result<DryRun<Value>, DryRunError> {
-        let registry = self.registry();
-        let admit = |may_wrap| client::admit_dry_run(&registry, self.next_id(), (thunk, arguments), may_wrap);
-        let (at, run) = match self.try_out(mode, &admit(self.shared.may_wrap())?, None).await {
-            Err(ReadError::Refused(refusal)) if lacks_wrapper(&refusal) => {
-                self.try_out(mode, &admit(false)?, None).await?
-            }
-            tried => tried?,
-        };
+        let transaction = client::admit_dry_run(&self.registry(), self.next_id(), thunk, arguments)?;
+        let (at, run) = self.try_out(mode, &transaction, None).await?;
         let run = run.ok_or_else(|| DryRunError::NotRegistered(thunk.clone()))?;
         Ok(DryRun {
             at,

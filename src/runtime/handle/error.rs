@@ -93,8 +93,8 @@ pub enum SubmitError {
         /// What is wrong with the output.
         error: DecodeError,
     },
-    /// [Key discovery](crate::thunk::Thunk::FINDS_KEYS) failed: each attempt needed other keys than
-    /// those found before. Nothing happened. Submit it again under a new id.
+    /// Each attempt needed other keys than those found before. Nothing happened. No call ends with
+    /// this any more, because thunks without declared keys are open transactions.
     #[error(
         "key discovery failed after {runs} attempts, last at {keys:?}; nothing was written: submit it again under a new id, or declare the keys"
     )]

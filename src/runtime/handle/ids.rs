@@ -41,7 +41,7 @@ impl Plimsoll {
         let (registry, id) = (self.registry(), self.next_id());
         let is_allowed =
             |mut call: Transaction| self.confine(&mut call).is_ok() && self.check_transaction(&call).is_ok();
-        let admit = || client::admit_wrapped(&registry, id, thunk, arguments).ok().flatten();
+        let admit = || client::admit_call(&registry, id, thunk, arguments).ok();
         if !steers_ids(&registry) || self.client.is_some() && !admit().is_some_and(is_allowed) {
             return id;
         }

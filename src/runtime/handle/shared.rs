@@ -36,9 +36,6 @@ const FAR: Duration = Duration::from_secs(30 * 365 * 86_400);
 /// From this difference to the database's time on, this machine's clock counts as wrong.
 const CLOCK_WRONG_FROM: Duration = Duration::from_secs(10);
 
-/// For how long transactions go without the wrapper after a node has refused it.
-const UNWRAPPED_FOR: Duration = Duration::from_secs(1);
-
 /// How long a call waits for its answer, unless the builder sets another time.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(10);
 
@@ -116,8 +113,6 @@ pub(crate) struct Shared {
     router: Mutex<Router>,
     /// Changes when the router has news of silent nodes.
     pub(super) words: watch::Sender<()>,
-    /// When to try the wrapper again, in milliseconds after `began`; 0 if it was never refused.
-    wrap_at_ms: AtomicU64,
     began: Instant,
     strict_reads: Together<(), Option<Hlc>>,
     /// Requests for testimony. Each yields when it left, and its answer.
@@ -185,7 +180,6 @@ impl Shared {
             reopened: OnceLock::new(),
             dropped: Mutex::default(),
             probed: Mutex::default(),
-            wrap_at_ms: AtomicU64::new(0),
             began: Instant::now(),
             strict_reads: Together::default(),
             testimonies: Together::default(),
@@ -304,18 +298,6 @@ impl Shared {
     /// The newest timestamp that was seen, in milliseconds since the Unix epoch.
     fn newest_ms(&self) -> u64 {
         self.newest_ms.load(Ordering::Relaxed)
-    }
-
-    /// Whether the members are likely to take transactions in the [wrapper](crate::thunk::Wrapped).
-    pub(super) fn may_wrap(&self) -> bool {
-        let at_ms = self.wrap_at_ms.load(Ordering::Relaxed);
-        at_ms == 0 || at_ms <= self.began.elapsed().as_millis() as u64
-    }
-
-    /// Notes that a member lacks the wrapper.
-    pub(super) fn on_no_wrapper(&self) {
-        let wrap_at = self.began.elapsed() + UNWRAPPED_FOR;
-        self.wrap_at_ms.store(wrap_at.as_millis() as u64, Ordering::Relaxed);
     }
 
     fn stop(&self) {

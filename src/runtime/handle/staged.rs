@@ -11,12 +11,11 @@ use super::shared::check_runtime;
 use plimsoll_core::codec::decode_value;
 use plimsoll_core::id::TransactionId;
 use plimsoll_core::key::Value;
-use plimsoll_core::thunk::{Reserve, Thunk, Wrapped};
-use plimsoll_core::transaction::{Abort, Content, Footprint, Outcome, Settlement, ThunkId, Transaction};
-use plimsoll_engine::client::failover::{PAUSE, lacks_wrapper};
+use plimsoll_core::thunk::{Reserve, Thunk};
+use plimsoll_core::transaction::{Abort, Settlement, ThunkId, Transaction};
 use plimsoll_engine::client::staged::{self, Ask, AskId, End, Ended, Invalid, Mailbox, Stage, Staging, Told};
-use plimsoll_engine::executor::{Known, SnapshotError, content_of};
-use plimsoll_protocol::{Query, ReadMode, Refusal};
+use plimsoll_engine::executor::SnapshotError;
+use plimsoll_protocol::{Query, ReadMode};
 
 /// A staged transaction that took effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,29 +110,24 @@ impl Plimsoll {
         told::<T>(self.drive(id, driver, pin!(stages), Instant::now()).await?)
     }
 
-    /// Settles a thunk without declared keys that one attempt does not settle: it has yielded to a
-    /// reservation, or its keys must be discovered. `first` is the end of the first attempt, if the
-    /// call that `began` then has made one. An id that `is_free` may be replaced.
+    /// Settles a thunk without declared keys whose first attempt has yielded to a reservation.
+    /// `first` is the end of that attempt, and the call `began` before it.
     pub(super) async fn settle_in_attempts(
         &self,
-        (id, is_free): (TransactionId, bool),
+        id: TransactionId,
         called: (ThunkId, Value),
-        first: Option<Settlement>,
+        first: Settlement,
         began: Instant,
     ) -> Result<Settlement, SubmitError> {
         check_runtime()?;
         let (registry, staging) = (self.registry(), Staging::default());
         let (mailbox, alone) = staged::start_alone(registry, id, self.next_id(), staging, called);
-        if is_free {
-            mailbox.free_id();
-        }
-        let chosen = mailbox.clone();
         let unknown = |deadline| SubmitError::Unknown {
-            id: chosen.id().unwrap_or(id),
+            id,
             why: Uncertain::Deadline(deadline),
         };
         let ended = self
-            .drive(id, Driver::new(self, mailbox, first), pin!(alone), began)
+            .drive(id, Driver::new(self, mailbox, Some(first)), pin!(alone), began)
             .await
             .map_err(|error| match error {
                 StagedError::Submit(error) => error,
@@ -199,8 +193,6 @@ struct Driver {
     submitting: Option<Submitting>,
     /// The answer to the first submission, if that was made before.
     first: Option<Settlement>,
-    /// The content of the end in the wrapper, once the stages have asked to submit that.
-    wrapped: Option<Content>,
     /// What ends a reservation that may exist.
     release: Option<Reserve>,
 }
@@ -220,7 +212,6 @@ impl Driver {
             working: None,
             submitting: None,
             first,
-            wrapped: None,
             release: None,
         }
     }
@@ -267,13 +258,10 @@ impl Driver {
                 self.release = decode_value(arguments).ok().map(Reserve::release);
                 self.submitting = Some(Submitting::Reservation);
             } else {
-                self.wrapped = self
-                    .wrapped
-                    .or_else(|| Wrapped::is(thunk).then(|| content_of(thunk, arguments)));
                 self.submitting = Some(Submitting::End);
             }
         }
-        work(self.database.clone(), ask, self.wrapped)
+        work(self.database.clone(), ask)
     }
 }
 
@@ -297,41 +285,7 @@ impl Drop for Driver {
     }
 }
 
-/// Submits a transaction of the stages. `wrapped` is the content that their end has in the wrapper.
-async fn submit(database: &Plimsoll, transaction: Transaction, wrapped: Option<Content>) -> Result<Told, SubmitError> {
-    let is_wrapped = Wrapped::is(&transaction.thunk);
-    if is_wrapped && !database.shared().may_wrap() {
-        return Ok(Told::NoWrapper);
-    }
-    let mut settlement = match database.settle(transaction).await {
-        Err(SubmitError::Refused(refusal)) if lacks_wrapper(&refusal) => return Ok(Told::NoWrapper),
-        Err(SubmitError::Refused(Refusal::NotWithGroups { .. })) if is_wrapped => return Ok(Told::NoWrapper),
-        settled => settled?,
-    };
-    // An earlier start may have used the id for the same transaction while the wrapper was taken.
-    if !is_wrapped && matches!(settlement.outcome, Outcome::Aborted(Abort::IdTaken { .. })) {
-        let id = settlement.id;
-        let known = loop {
-            match database.known_of(id).await?.known {
-                // This replica is behind the one that has answered. The deadline ends the wait.
-                Known::NotYet => tokio::time::sleep(PAUSE).await,
-                known => break known,
-            }
-        };
-        if let Known::Settled {
-            effective,
-            outcome,
-            content,
-        } = known
-            && Some(content) == wrapped
-        {
-            (settlement.effective, settlement.outcome) = (effective, outcome);
-        }
-    }
-    Ok(Told::Settled(settlement))
-}
-
-fn work(database: Plimsoll, ask: Ask, wrapped: Option<Content>) -> Work {
+fn work(database: Plimsoll, ask: Ask) -> Work {
     Box::pin(async move {
         Ok(match ask {
             Ask::Read(mode, query) => match database.read(mode, query).await {
@@ -339,14 +293,7 @@ fn work(database: Plimsoll, ask: Ask, wrapped: Option<Content>) -> Work {
                 Err(ReadError::Snapshot(SnapshotError::Collected { .. })) => Told::Gone,
                 Err(error) => return Err(StagedError::Read(error)),
             },
-            Ask::Submit(transaction) => submit(&database, transaction, wrapped)
-                .await
-                .map_err(StagedError::Submit)?,
-            Ask::Find(mode, transaction) => Told::Found(match database.try_out(mode, &transaction, None).await {
-                Ok((_, run)) => run.map(|run| run.found).unwrap_or_default(),
-                Err(ReadError::Snapshot(SnapshotError::Collected { .. })) => Footprint::new(),
-                Err(error) => return Err(StagedError::Read(error)),
-            }),
+            Ask::Submit(transaction) => Told::Settled(database.settle(transaction).await.map_err(StagedError::Submit)?),
             Ask::Pause(time) => {
                 tokio::time::sleep(time).await;
                 Told::Passed

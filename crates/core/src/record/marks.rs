@@ -143,8 +143,6 @@ pub enum Mark {
     Everywhere,
     /// The reservations of this group's keys.
     Reservations(GroupId),
-    /// Among the keys that a dry run has found: they may depend on the transaction's id.
-    UsesId,
 }
 
 impl Mark {
@@ -156,7 +154,6 @@ impl Mark {
             Self::Chain(group) => (b'y', group),
             Self::Everywhere => (b'e', GroupId::FIRST),
             Self::Reservations(group) => (b'r', group),
-            Self::UsesId => (b'u', GroupId::FIRST),
         };
         Key::joined([&PREFIX, &[tag, group.number() as u8]])
     }
@@ -174,7 +171,6 @@ impl Mark {
             b'y' => Some(Self::Chain(group)),
             b'e' => Some(Self::Everywhere),
             b'r' => Some(Self::Reservations(group)),
-            b'u' => Some(Self::UsesId),
             _ => None,
         }
     }

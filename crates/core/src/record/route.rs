@@ -43,7 +43,7 @@ impl Route {
                     evaluators = scanned.chain(claimed).fold(evaluators.with(group), GroupSet::with);
                 }
                 Mark::Everywhere => evaluators = map.all(),
-                Mark::Chain(_) | Mark::Reservations(_) | Mark::UsesId => {}
+                Mark::Chain(_) | Mark::Reservations(_) => {}
             }
         }
         // A guarded record of the release before has no mark. It touches the key of the

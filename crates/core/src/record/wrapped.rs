@@ -1,9 +1,8 @@
 //! The record in which handles submit a thunk: it says how the thunk gets its keys, what earlier
 //! stages saw, and which attempt this is.
 //!
-//! Nodes declare the wrapper like any thunk. A cluster therefore refuses it while a member runs a
-//! release without it, and handles then submit bare and [guarded](crate::thunk::Guarded)
-//! records, which every release evaluates to the same bytes.
+//! Every registry has the wrapper, and nodes declare it like any thunk. Bare and
+//! [guarded](crate::thunk::Guarded) records are evaluated by the rules of level 2.
 
 pub(super) mod plain;
 
@@ -133,24 +132,6 @@ impl Wrapped {
             holder: None,
             retry: None,
         }
-    }
-
-    /// The wrapper of a dry run, or with the keys that it has `found` that of the transaction. For
-    /// simulated clients.
-    pub fn discovering(thunk: ThunkId, arguments: Value, found: Option<Footprint>) -> Self {
-        let keys = found.map_or(Keys::Declared, |mut found| {
-            found.reads.retain(|key| !key.is_system());
-            Keys::Discovered(found)
-        });
-        Self::new(thunk, arguments, keys)
-    }
-
-    /// The same dry run, whose thunk sees `id`. For simulated clients, whose dry runs have no ids.
-    #[must_use]
-    pub fn seeing(self, id: TransactionId) -> Self {
-        let (number, since) = (0, Timestamp::last_at(Hlc::ZERO));
-        let retry = Some(Retry { id, number, since });
-        Self { retry, ..self }
     }
 
     /// The name and version of the wrapper.
@@ -284,9 +265,8 @@ impl Wrapped {
         Some(Self { keys, ..self })
     }
 
-    /// Whether it yields to reservations. Without the wrapper, such a transaction is
-    /// [guarded](crate::thunk::Guarded).
-    pub fn yields(&self) -> bool {
+    /// Whether it yields to reservations.
+    pub(crate) fn yields(&self) -> bool {
         self.stages.is_some() || self.keys != Keys::Declared
     }
 }

@@ -28,7 +28,6 @@ use crate::id::{GroupId, TransactionId};
 use crate::key::{Direction, INDEXES_PREFIX, Key, KeyRange, Value};
 use crate::limits::{ACCESS_COST, CALLS_NESTED_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::record::Rules;
-use crate::record::marks::Mark;
 use crate::table::recent::Recent;
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, ThunkId, Versioned};
@@ -58,8 +57,6 @@ pub struct Evaluation<'a> {
     /// earlier write of this transaction if there was one.
     undo: Vec<(Key, Option<Option<Value>>)>,
     rng: Option<Xoshiro256PlusPlus>,
-    /// Whether the thunk has looked at the id, or at what is derived from it.
-    uses_id: Cell<bool>,
     /// How many jobs were scheduled so far.
     jobs: u32,
     lineage: Option<Box<lineage::Lineage>>,
@@ -99,7 +96,6 @@ impl<'a> Evaluation<'a> {
             calls: 0,
             undo: Vec::new(),
             rng: None,
-            uses_id: Cell::new(false),
             jobs: 0,
             lineage: None,
             near: OnceCell::new(),
@@ -142,7 +138,6 @@ impl<'a> Evaluation<'a> {
 
     /// The transaction's id, as its caller knows it.
     pub fn id(&self) -> TransactionId {
-        self.uses_id.set(true);
         self.id
     }
 
@@ -157,7 +152,6 @@ impl<'a> Evaluation<'a> {
     /// The generator is part of the format: xoshiro256++, with its state filled by SplitMix64 from
     /// the 64 bits of XXH3 over the id's sixteen bytes, little-endian.
     pub fn rng(&mut self) -> &mut Xoshiro256PlusPlus {
-        self.uses_id.set(true);
         self.rng.get_or_insert_with(|| {
             let seed = xxhash_rust::xxh3::xxh3_64(&self.id.as_u128().to_le_bytes());
             Xoshiro256PlusPlus::seed_from_u64(seed)
@@ -539,10 +533,7 @@ impl<'a> Evaluation<'a> {
         };
         let mut found = std::mem::take(found);
         found.reads.retain(|key| found.writes.binary_search(key).is_err());
-        match self.uses_id.get() && self.has_groups() && !self.is_bare() {
-            true => found.read(Mark::UsesId.key()),
-            false => found,
-        }
+        found
     }
 
     /// Ends the evaluation, and returns the writes.

@@ -18,8 +18,8 @@ use crate::record::Header;
 use crate::time::Timestamp;
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId};
 
-/// A thunk with guards. Its output is that of the thunk. Handles submit it only while a member
-/// runs a release that knows no other wrapper.
+/// A thunk with guards. Its output is that of the thunk. Logs of level 2 hold it, and no
+/// handle submits it any more.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Guarded {
     name: String,

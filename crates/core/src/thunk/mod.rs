@@ -162,9 +162,7 @@ pub trait Thunk: Serialize + DeserializeOwned + 'static {
     /// depend on what it reads and on [`now`](Evaluation::now). It is repeated only if a
     /// staged transaction has reserved a key that it writes.
     ///
-    /// With groups, a dry run first finds the partitions that it claims. A cluster in which a
-    /// member does not support this uses *key discovery*: a dry run notes the keys, and if the
-    /// transaction then needs other ones, it has no effect and is tried again.
+    /// With groups, a dry run first finds the partitions that it claims.
     const FINDS_KEYS: bool = false;
 
     /// A hash of the thunk's source, which `#[thunk]` computes. If two nodes have different ones

@@ -32,12 +32,12 @@ use super::live::Live;
 use super::meter::{Clock, Meter};
 use super::twice;
 use super::unwind::catch;
-use super::{Evaluation, Level, Order, Reserve, Resolve, RunFailed, Thunk, View, Wrapped, register_builtins};
+use super::{Evaluation, Level, Order, Refuse, Reserve, Resolve, Thunk, View, Wrapped, register_builtins};
 use crate::codec::{self, DecodeError, Dialect};
 use crate::feed::{Advance, GroupAdvance};
 use crate::key::{Key, Value};
 use crate::limits::{THUNK_NAME_BYTES_MAX, THUNKS_MAX};
-use crate::record::{Header, Kind, Rules, Submitted};
+use crate::record::{Declaration, Header, Kind, Rules, Submitted};
 use crate::table::deletion::DeleteLater;
 use crate::time::Timestamp;
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId, ThunkName, Transaction, hash_of_name};
@@ -50,7 +50,7 @@ pub const RESERVED_PREFIX: &str = "plimsoll.";
 
 /// The thunks that can be submitted to a node and evaluated there. A clone copies the list, not the
 /// code.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct Registry {
     /// Ascending. Each evaluation looks for its thunk, which is quicker by hash than by order.
     thunks: IndexMap<ThunkId, Function, BuildHasherDefault<NameHasher>>,
@@ -59,8 +59,6 @@ pub struct Registry {
     evaluates_twice: bool,
     /// The layout of a database with groups, of which only handles make use.
     layout: Option<Arc<dyn Any + Send + Sync>>,
-    /// Whether the wrapper is among the thunks, which nearly every transaction asks.
-    wraps: bool,
     /// Whether any thunk is internal. Otherwise admission need not look a call's thunk up.
     has_internal: bool,
     /// The registered tables, whose maintenance is among the thunks.
@@ -198,10 +196,36 @@ impl fmt::Debug for Registry {
     }
 }
 
+impl Default for Registry {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Registry {
-    /// A registry without any thunks.
+    /// A registry without the built-in thunks. It has only those in which handles submit the
+    /// program's own.
     pub fn new() -> Self {
-        Self::default()
+        let mut registry = Self {
+            thunks: IndexMap::default(),
+            queries: BTreeMap::new(),
+            clock: None,
+            evaluates_twice: false,
+            layout: None,
+            has_internal: false,
+            tables: Vec::new(),
+            index_owners: BTreeMap::new(),
+            feeds: BTreeMap::new(),
+            actions: BTreeMap::new(),
+            build: None,
+            shared_indexes: None,
+        };
+        registry
+            .add::<Declaration>()
+            .and_then(Self::add::<Refuse>)
+            .and_then(Self::add::<Reserve>)
+            .expect("their names are short and distinct");
+        registry
     }
 
     /// A registry with the built-in thunks.
@@ -244,7 +268,6 @@ impl Registry {
         if self.thunks.len() + usize::from(self.build.is_some()) >= THUNKS_MAX {
             return Err(RegistryError::TooMany);
         }
-        self.wraps |= Wrapped::is(&id);
         self.has_internal |= code.is_internal();
         let function = Function::new(&id, false, code, self.clock);
         self.thunks.insert_sorted(id, function);
@@ -278,16 +301,6 @@ impl Registry {
         self.layout.as_deref()
     }
 
-    /// Removes the [wrapper](Wrapped) and its level, as in a release that lacks them.
-    #[doc(hidden)]
-    pub fn without_wrapper(mut self) -> Self {
-        self.thunks.shift_remove(&Wrapped::id());
-        self.thunks.shift_remove(&ThunkId::of::<RunFailed>());
-        self.thunks.retain(|thunk, _| !Order::is_given_by(thunk));
-        self.wraps = false;
-        self.without_levels_above(Level::OLDEST)
-    }
-
     /// Whether `thunk` is one of Plimsoll's own that only higher levels have.
     pub fn is_newer_than(level: Level, thunk: &ThunkId) -> bool {
         level < Level::SCHEMAS && super::needs_stamp(thunk)
@@ -302,11 +315,6 @@ impl Registry {
             self.thunks.shift_remove(&higher.thunk());
         }
         self
-    }
-
-    /// Whether transactions are submitted in the wrapper.
-    pub fn wraps(&self) -> bool {
-        self.wraps
     }
 
     /// The registered thunks, ascending.
@@ -328,7 +336,7 @@ impl Registry {
     /// error too.
     pub fn footprint(&self, thunk: &ThunkId, arguments: &Value) -> Result<Footprint, FootprintError> {
         let kind = Kind::of(thunk);
-        if kind == Kind::Guarded || kind == Kind::Wrapped && self.wraps {
+        if kind == Kind::Guarded || kind == Kind::Wrapped {
             let call = Submitted::parse(thunk, arguments);
             if call.is_short() && codec::takes_shortcuts() && !call.thunk.name.starts_with(RESERVED_PREFIX) {
                 // The usual call, for which the wrapper adds nothing.
@@ -438,7 +446,6 @@ impl Registry {
         match call.kind {
             Kind::Switch => return Ok(self.switch(header, now, view)),
             Kind::Skipped => return Ok(Effects::aborted(Abort::Skipped, 0)),
-            Kind::Wrapped if !self.wraps => return Err(self.unknown(&transaction.thunk)),
             Kind::Bare | Kind::Wrapped | Kind::Guarded => {}
         }
         let rules = call.rules();
@@ -533,16 +540,6 @@ impl Registry {
     /// The [hash of this thunk's source](Thunk::BODY_HASH), if it is registered and has one.
     pub fn body_hash(&self, thunk: &ThunkId) -> Option<u64> {
         self.find(thunk)?.body_hash()
-    }
-
-    /// The arguments for a record without the wrapper, which a node of the release before may
-    /// evaluate: rows among them lose their annex.
-    #[doc(hidden)]
-    pub fn bare_arguments(&self, thunk: &ThunkId, arguments: &Value) -> Value {
-        let code = self.find(thunk).filter(|_| codec::holds_annex(arguments.as_bytes()));
-        let _dialect = Dialect::AnyNan.enter();
-        let encoded = code.and_then(|code| catch(|| code.encoded_again(arguments)).ok()?);
-        encoded.unwrap_or_else(|| arguments.clone())
     }
 
     /// Evaluates a thunk that is no wrapper.

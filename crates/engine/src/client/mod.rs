@@ -136,27 +136,25 @@ fn admit_with(
     Ok(transaction)
 }
 
-/// What to submit for a thunk without stages, if one record in the [wrapper](Wrapped) can carry it.
-///
-/// Returns `None` if the registry lacks the wrapper, or if the wrapper would change nothing:
-/// built-in thunks neither scan nor give typed reasons, and need it only for the rows of tables.
+/// What a handle submits for a thunk without stages: a record in the [wrapper](Wrapped), unless
+/// that would change nothing.
 ///
 /// # Errors
 ///
-/// The same as for [`admit`].
-pub fn admit_wrapped(
+/// The same as for [`admit`]. The wrapper counts towards the size of the record.
+pub fn admit_call(
     registry: &Registry,
     id: TransactionId,
     thunk: &ThunkId,
     arguments: &Value,
-) -> Result<Option<Transaction>, NotSubmitted> {
+) -> Result<Transaction, NotSubmitted> {
     match registry.finds_keys(thunk) {
         false => wrap(registry, id, (thunk, arguments), Keys::Declared),
         true => wrap(registry, id, (thunk, arguments), Keys::Open),
     }
 }
 
-/// Like [`admit_wrapped`] without the footprint, for a node elsewhere, which computes and checks
+/// Like [`admit_call`] without the footprint, for a node elsewhere, which computes and checks
 /// that anyway. A call that [`is_plainly_open`] gets its footprint, so any node can take it.
 /// Returns `None` unless it is an ordinary call of the program's.
 pub(crate) fn wrap_unchecked(
@@ -165,8 +163,7 @@ pub(crate) fn wrap_unchecked(
     (thunk, arguments): (&ThunkId, &Value),
     is_plainly_open: bool,
 ) -> Option<Transaction> {
-    let is_ordinary =
-        registry.wraps() && !thunk.name.starts_with(RESERVED_PREFIX) && arguments.len() <= RECORD_BYTES_MAX / 2;
+    let is_ordinary = !thunk.name.starts_with(RESERVED_PREFIX) && arguments.len() <= RECORD_BYTES_MAX / 2;
     let keys = match is_ordinary.then(|| registry.finds_keys_if_known(thunk))?? {
         true => Keys::Open,
         false => Keys::Declared,
@@ -183,7 +180,7 @@ pub(crate) fn wrap_unchecked(
     })
 }
 
-/// Whether the [arguments] of a thunk pass [`admit_wrapped`] as an open transaction. They were read
+/// Whether the [arguments] of a thunk pass [`admit_call`] as an open transaction. They were read
 /// back when they were encoded, so admission need not decode them again.
 pub(crate) fn is_plainly_open<T: Thunk>(registry: &Registry, thunk: &T) -> bool {
     fn is_empty(footprint: &dyn Fn() -> Footprint) -> bool {
@@ -192,8 +189,8 @@ pub(crate) fn is_plainly_open<T: Thunk>(registry: &Registry, thunk: &T) -> bool 
     T::FINDS_KEYS && registry.has_type(&ThunkId::of::<T>(), TypeId::of::<T>()) && is_empty(&|| thunk.footprint())
 }
 
-/// The transaction for a dry run of a thunk. It is in the wrapper if `may_wrap` and the submitted
-/// one would be, so that it is evaluated by the same rules.
+/// The transaction for a dry run of a thunk, which is evaluated by the same rules as its
+/// [call](admit_call).
 ///
 /// # Errors
 ///
@@ -201,12 +198,10 @@ pub(crate) fn is_plainly_open<T: Thunk>(registry: &Registry, thunk: &T) -> bool 
 pub fn admit_dry_run(
     registry: &Registry,
     id: TransactionId,
-    (thunk, arguments): (&ThunkId, &Value),
-    may_wrap: bool,
+    thunk: &ThunkId,
+    arguments: &Value,
 ) -> Result<Transaction, NotSubmitted> {
-    let wrapped = may_wrap.then(|| wrap(registry, id, (thunk, arguments), Keys::Declared).transpose());
-    let bare = || admit(registry, id, thunk.clone(), arguments.clone());
-    wrapped.flatten().unwrap_or_else(bare)
+    wrap(registry, id, (thunk, arguments), Keys::Declared)
 }
 
 fn wrap(
@@ -214,23 +209,19 @@ fn wrap(
     id: TransactionId,
     (thunk, arguments): (&ThunkId, &Value),
     keys: Keys,
-) -> Result<Option<Transaction>, NotSubmitted> {
-    // A cluster with a member of the release before must refuse rows with an annex, as it does the
-    // wrapper.
-    let is_plain =
-        || keys == Keys::Declared && !registry.finds_keys(thunk) && !codec::holds_annex(arguments.as_bytes());
-    if !registry.wraps() || thunk.name.starts_with(RESERVED_PREFIX) && is_plain() {
-        return Ok(None);
+) -> Result<Transaction, NotSubmitted> {
+    // Built-in thunks with declared keys neither scan nor give typed reasons, so they need the
+    // wrapper's rules only for the rows of tables.
+    let is_plain = thunk.name.starts_with(RESERVED_PREFIX)
+        && !registry.finds_keys(thunk)
+        && !codec::holds_annex(arguments.as_bytes());
+    if is_plain {
+        return admit(registry, id, thunk.clone(), arguments.clone());
     }
     let wrapped = Wrapped::new(thunk.clone(), arguments.clone(), keys);
-    let is_declared = !wrapped.yields();
-    match admit_with(id, (Wrapped::id(), wrapped.to_value()), |_, _| {
+    admit_with(id, (Wrapped::id(), wrapped.to_value()), |_, _| {
         wrapped.footprint(registry)
-    }) {
-        // It may fit without the wrapper.
-        Err(NotSubmitted::RecordTooLarge { .. }) if is_declared => Ok(None),
-        admitted => admitted.map(Some),
-    }
+    })
 }
 
 /// The transaction that ends the doubt about `target`. Submit it at any node, like any other

@@ -125,8 +125,8 @@ impl GroupState {
         transaction: &Transaction,
     ) -> Result<bool, Refusal> {
         let members = members.unwrap_or(&self.membership().members);
-        // Handles can do without the wrapper, so members that are away count for it too: one that
-        // returns with the same release could evaluate nothing.
+        // A node of 0.5.0 without the built-in thunks lacks the wrapper. It counts while it is away
+        // too, because it could evaluate nothing if it returned with the same program.
         let (code, thunk) = (&process.declarations, &transaction.thunk);
         let is_common = code.is_common(thunk.borrowed());
         let may_lack = !is_common && Wrapped::is(thunk);

@@ -82,15 +82,6 @@ impl Running {
                 partition: None,
                 transaction: client::resolve(id, target),
             },
-            RequestBody::Find { mode, thunk, arguments } => {
-                // Nothing of a dry run is kept, so its id need not be unique.
-                let transaction = admit(TransactionId::from_u128(0), thunk, arguments)?;
-                Call::DryRun {
-                    mode,
-                    transaction,
-                    client: None,
-                }
-            }
             RequestBody::Status { id } => Call::Status(id),
             RequestBody::Read { mode, query } => Call::Read { mode, query },
         })
@@ -131,7 +122,7 @@ impl Host {
         Some(layout.members(match body {
             RequestBody::Submit { .. } => self.route_of(body)?.home,
             RequestBody::Read { query, .. } => layout.map().sole_owner(query)?,
-            RequestBody::Resolve { .. } | RequestBody::Status { .. } | RequestBody::Find { .. } => return None,
+            RequestBody::Resolve { .. } | RequestBody::Status { .. } => return None,
         }))
     }
 
@@ -385,10 +376,6 @@ impl Host {
             Answer::Rows(Ok(Page { at, found, end: None }), _) => ResponseBody::Rows { at, answer: found },
             Answer::Rows(Err(why), _) => ResponseBody::Refused(why.to_string()),
             Answer::Status(status) => ResponseBody::Status(status),
-            Answer::Tried(tried, _) => {
-                let run = tried.ok().and_then(|(_, run)| run);
-                ResponseBody::Found(run.map(|run| run.found).unwrap_or_default())
-            }
             other => {
                 let what = format!("answers a client with {other:?}, which nobody here had asked for");
                 self.breach(Rule::Conduct, what.clone());

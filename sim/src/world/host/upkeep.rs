@@ -55,7 +55,7 @@ impl Host {
         random[..8].copy_from_slice(&content_of(&(self.machine as u64, time_us)).to_le_bytes());
         let submit = |(thunk, arguments): (ThunkId, Value)| {
             let id = TransactionId::from_parts(now.wall.unix_millis(), random);
-            let transaction = client::admit_wrapped(registry, id, &thunk, &arguments).ok()??;
+            let transaction = client::admit_call(registry, id, &thunk, &arguments).ok()?;
             let ticket = running.gate.enter().ok()?;
             Some(Call::Submit {
                 transaction,

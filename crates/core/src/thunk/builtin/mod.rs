@@ -28,13 +28,12 @@ pub use plain::{Delete, Get, Put};
 pub use write::{Entry, Expected, Intent, Write, Written};
 
 use super::level::Raise;
-use super::{Guarded, Refuse, Registry, RegistryError, Reserve, Resolve, RunFailed, legacy};
+use super::{Guarded, Registry, RegistryError, Resolve, RunFailed, legacy};
 use crate::feed::{Advance, GroupAdvance};
-use crate::record::Declaration;
 use crate::table::deletion::DeleteLater;
 use administer::Administer;
 
-/// Adds every thunk of this module, [`Resolve`], and the thunks of staged transactions to
+/// Adds every thunk of this module, [`Resolve`], and those that the database submits itself to
 /// `registry`.
 ///
 /// # Errors
@@ -49,8 +48,7 @@ pub fn register_builtins(registry: &mut Registry) -> Result<(), RegistryError> {
         .add::<Increment>()?;
     registry.add::<Append>()?.add::<Merge>()?.add::<Operations>()?;
     registry.add::<Resolve>()?;
-    registry.add::<Guarded>()?.add::<Refuse>()?.add::<Reserve>()?;
-    registry.add::<Declaration>()?;
+    registry.add::<Guarded>()?;
     legacy::register_raises(registry)?;
     registry.add::<Raise<7>>()?;
     registry.add::<DeleteLater>()?;

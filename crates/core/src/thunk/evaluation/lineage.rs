@@ -88,7 +88,6 @@ impl Evaluation<'_> {
             Some(group) => self.view.view.is_in(group, &id.job_key()),
             None => near.is_none() || self.view.view.owner(&id.job_key()) == near,
         };
-        self.uses_id.set(true);
         drawn.in_all_shards().find(is_here).unwrap_or(drawn)
     }
 }

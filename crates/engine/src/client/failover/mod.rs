@@ -30,7 +30,6 @@ pub use race::{Failure, Kind, Miss, Next, Question, Race};
 pub(super) use router::CLEARLY_NEARER;
 pub use router::{Reach, Router};
 
-use plimsoll_core::thunk::Wrapped;
 use plimsoll_core::thunk::job::MAINTENANCE_PREFIX;
 use plimsoll_protocol::Refusal;
 
@@ -86,15 +85,5 @@ fn is_final(refusal: &Refusal) -> bool {
             | Refusal::TooLarge { .. }
             | Refusal::NotWithGroups { .. }
             | Refusal::GroupsDiffer(..)
-    ) || lacks_wrapper(refusal)
-}
-
-/// Whether a transaction was refused because a member runs a release without the wrapper. Such a
-/// member says so only in words.
-pub fn lacks_wrapper(refusal: &Refusal) -> bool {
-    match refusal {
-        Refusal::Lacking { thunk, .. } => Wrapped::is(thunk),
-        Refusal::NotAdmitted { reason, .. } => reason.starts_with(&format!("thunk {} ", Wrapped::id())),
-        _ => false,
-    }
+    )
 }

@@ -316,11 +316,6 @@ impl Race {
         self.doubt.is_some() || !self.open.is_empty()
     }
 
-    /// The refusal that was final, or that has ended the last round.
-    pub fn refusal(&self) -> Option<&Refusal> {
-        self.refusal.as_ref()
-    }
-
     /// Promises to send the probes that this race asks for, so that a dry run fails over like a
     /// read.
     #[inline]

@@ -19,7 +19,7 @@ use plimsoll_core::key::Key;
 use plimsoll_core::thunk::{Delete, Guards, RESERVED_PREFIX, Seen, Thunk};
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::Abort;
-use plimsoll_core::transaction::{Footprint, Settlement, Transaction};
+use plimsoll_core::transaction::{Settlement, Transaction};
 use plimsoll_protocol::{Query, ReadMode};
 
 /// What the stages of a transaction ask the driver to do next.
@@ -28,10 +28,8 @@ pub enum Ask {
     /// Read, and answer with [`Told::Rows`] or [`Told::Gone`].
     Read(ReadMode, Query),
     /// Submit the transaction, again if necessary, until its end is known. Answer with
-    /// [`Told::Settled`] or [`Told::NoWrapper`].
+    /// [`Told::Settled`].
     Submit(Transaction),
-    /// Evaluate a transaction in a dry run, and answer with [`Told::Found`].
-    Find(ReadMode, Transaction),
     /// Wait for this time, and answer with [`Told::Passed`].
     Pause(Duration),
 }
@@ -45,13 +43,8 @@ pub enum Told {
     Gone,
     /// The end of a transaction.
     Settled(Settlement),
-    /// The keys that the transaction touched. None if the snapshot is no longer kept, or if the
-    /// replica does not know the thunk.
-    Found(Footprint),
     /// The time has passed.
     Passed,
-    /// The transaction was refused because a member lacks the [wrapper](plimsoll_core::thunk::Wrapped).
-    NoWrapper,
 }
 
 /// The id of a question.

@@ -26,15 +26,14 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 pub use mailbox::{Ask, AskId, Mailbox, Told};
 pub use stage::Stage;
 
-use super::{NotSubmitted, admit, admit_dry_run, arguments};
+use super::{NotSubmitted, admit, arguments};
 use plimsoll_core::codec::EncodeError;
 use plimsoll_core::groups::GroupSet;
-use plimsoll_core::id::{GroupId, TransactionId};
+use plimsoll_core::id::TransactionId;
 use plimsoll_core::key::{Key, Value};
-use plimsoll_core::record::marks::Mark;
-use plimsoll_core::thunk::{Guarded, Guards, Keys, Refuse, Registry, Retry, Stages, Thunk, Wrapped};
+use plimsoll_core::thunk::{Guards, Keys, Refuse, Registry, Retry, Stages, Thunk, Wrapped};
 use plimsoll_core::time::{Hlc, Timestamp};
-use plimsoll_core::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_core::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_protocol::ReadMode;
 
 /// The settings of a staged transaction.
@@ -167,13 +166,6 @@ struct Course {
     runs: u32,
     /// The snapshot of the next run.
     mode: ReadMode,
-    /// Whether ends are submitted in the wrapper, and not as [`Guarded`] records.
-    wraps: bool,
-    /// Whether the cluster takes open transactions. With groups it does from level 4 on.
-    opens: bool,
-    /// The keys that the thunk has touched in the last two dry runs, the later one last. Keys often
-    /// alternate, but those of all runs would outgrow a reservation.
-    found: [Footprint; 2],
     /// How many attempts have ended so far, and the timestamp of the first.
     attempts: u32,
     since: Option<Timestamp>,
@@ -186,10 +178,7 @@ struct Course {
     has_reserved: bool,
     /// When the reservation ends under which the present run has its turn.
     turn_ends: Option<Hlc>,
-    /// With groups: the one in which the present run is open, whether an attempt has missed a key,
-    /// and those in which there may be a reservation.
-    group: Option<GroupId>,
-    has_missed: bool,
+    /// The groups in which there may be a reservation.
     reserved_in: GroupSet,
 }
 
@@ -235,29 +224,16 @@ impl Last {
             expiry,
         })
     }
-
-    /// Gives the refusal of this run its reason back, for which a [`Guarded`] record has no room.
-    fn restore_reason(&self, settlement: &mut Settlement) {
-        if let (Outcome::Aborted(Abort::Refused(text)), Some(reason)) = (&settlement.outcome, self.reason.clone())
-            && arguments(&Refuse { reason: text.clone() }).as_ref() == Ok(&self.arguments)
-        {
-            let text = text.clone();
-            settlement.outcome = Outcome::Aborted(Abort::Declined { text, reason });
-        }
-    }
 }
 
 impl Course {
     fn new(registry: Arc<Registry>, id: TransactionId, holder: TransactionId, staging: Staging) -> Self {
         Self {
-            wraps: registry.wraps(),
-            opens: true,
             registry,
             id,
             holder,
             runs: 0,
             mode: staging.first_read,
-            found: Default::default(),
             attempts: 0,
             since: None,
             reservations: 0,
@@ -266,8 +242,6 @@ impl Course {
             staging,
             has_reserved: false,
             turn_ends: None,
-            group: None,
-            has_missed: false,
             reserved_in: GroupSet::default(),
             mailbox: Mailbox::default(),
         }
@@ -312,16 +286,11 @@ impl Course {
     /// Submits the end of a run. Returns `None` if it was stale and there is to be another run.
     async fn end_run(&mut self, last: &Last) -> Option<End> {
         let guards = self.mailbox.guards();
-        let mut settlement = match self.submit_end(last, &guards).await {
+        let settlement = match self.submit_end(last, &guards).await {
             Ok(settlement) => settlement,
             Err(invalid) => return Some(End::Invalid(invalid)),
         };
-        if !self.wraps {
-            last.restore_reason(&mut settlement);
-        }
-        let has_missed = matches!(settlement.outcome, Outcome::Aborted(Abort::KeyMissed { .. }));
-        self.has_missed |= has_missed;
-        if (self.is_open(last) || self.group.is_some() && !has_missed) && !last.is_staged {
+        if !last.is_staged {
             let Outcome::Aborted(Abort::Reserved { key, .. }) = &settlement.outcome else {
                 return Some(End::Settled(settlement));
             };
@@ -343,10 +312,8 @@ impl Course {
             self.lengthen_reservation();
         }
         self.mode = if self.staging.reserve_after.is_some_and(|stale| self.runs >= stale) {
-            let Footprint { reads, ranges, writes } = self.discovered();
-            let keys = guards.keys().cloned().chain(yielded).chain(reads).chain(writes);
-            let ranges = guards.ranges().cloned().chain(ranges).collect();
-            self.take_turn(keys.collect(), ranges).await
+            let keys = guards.keys().cloned().chain(yielded).collect();
+            self.take_turn(keys, guards.ranges().cloned().collect()).await
         } else {
             self.pause_longer().await;
             ReadMode::After(settlement.effective)
@@ -369,35 +336,6 @@ impl Course {
         ended
     }
 
-    fn is_open(&self, last: &Last) -> bool {
-        self.wraps && self.opens && self.registry.finds_keys(&last.thunk)
-    }
-
-    fn discovered(&self) -> Footprint {
-        let [earlier, later] = &self.found;
-        later.clone().and(earlier)
-    }
-
-    /// Asks a replica to evaluate the thunk over what the stages have seen, to learn which keys it
-    /// needs. Returns whether they may depend on the id.
-    async fn discover(&mut self, last: &Last, guards: &Guards) -> bool {
-        let mode = match guards.is_empty() {
-            true => self.mode,
-            false => ReadMode::At(guards.at()),
-        };
-        // Keys may be made from the id that the thunk sees.
-        let id = self.id.attempt(if self.wraps { 0 } else { self.attempts });
-        // If the transaction is not valid, the error is reported when it is submitted.
-        if let Ok(transaction) = admit_dry_run(&self.registry, id, (&last.thunk, &last.arguments), self.wraps)
-            && let Told::Found(mut found) = self.mailbox.ask(Ask::Find(mode, transaction)).await
-        {
-            let uses_id = found.reads.pop_if(|key| *key == Mark::UsesId.key()).is_some();
-            self.found = [std::mem::take(&mut self.found[1]), found];
-            return uses_id;
-        }
-        false
-    }
-
     /// The transaction for the end of a run.
     ///
     /// Its id is derived from the id of the staged transaction and from the number of the attempt.
@@ -406,23 +344,9 @@ impl Course {
     /// attempt that took effect, whatever else it does.
     fn last_stage(&self, last: &Last, guards: Guards) -> Result<Transaction, Invalid> {
         let (id, holder) = (self.id.attempt(self.attempts), self.has_reserved.then_some(self.holder));
-        if !self.wraps {
-            let guarded = Guarded::new(
-                &last.thunk,
-                self.registry.bare_arguments(&last.thunk, &last.arguments),
-                guards,
-                holder,
-            );
-            let encoded = arguments(&guarded.touching(self.discovered()))?;
-            return Ok(admit(&self.registry, id, ThunkId::of::<Guarded>(), encoded)?);
-        }
         let keys = match self.registry.finds_keys(&last.thunk) {
             false => Keys::Declared,
-            true if self.is_open(last) => Keys::Open,
-            true => match self.group {
-                Some(group) => Keys::in_group(group),
-                None => Keys::Discovered(self.discovered()),
-            },
+            true => Keys::Open,
         };
         let (reason, expiry) = (last.reason.clone(), last.expiry.clone());
         let wrapped = Wrapped {
@@ -441,24 +365,9 @@ impl Course {
     /// Submits the end of a run under the first id that has had no end yet. If an earlier start has
     /// left many stale ends, this start passes all of them within one run.
     async fn submit_end(&mut self, last: &Last, guards: &Guards) -> Result<Settlement, Invalid> {
-        let mut has_discovered = false;
+        self.choose_id(last, guards);
         loop {
-            let mut uses_id = false;
-            if !has_discovered && self.registry.finds_keys(&last.thunk) && !self.is_open(last) {
-                uses_id = self.discover(last, guards).await;
-                has_discovered = true;
-            }
-            self.group = self.group_of_keys(last);
-            if self.choose_id(last, guards) && uses_id {
-                self.found = Default::default();
-                self.discover(last, guards).await;
-                self.group = self.group_of_keys(last);
-            }
-            let Some(settlement) = self.submit(self.last_stage(last, guards.clone())?).await else {
-                // Groups have always had the wrapper.
-                (self.wraps, self.opens) = (self.is_open(last) && self.layout().is_some(), false);
-                continue;
-            };
+            let settlement = self.submit(self.last_stage(last, guards.clone())?).await;
             if self.attempts == 0 {
                 // A simulated client chooses the id only when it submits.
                 (self.id, self.since) = (settlement.id, Some(settlement.effective));
@@ -471,11 +380,9 @@ impl Course {
         }
     }
 
-    /// Returns `None` if a member lacks the wrapper, or claims.
-    async fn submit(&self, transaction: Transaction) -> Option<Settlement> {
+    async fn submit(&self, transaction: Transaction) -> Settlement {
         match self.mailbox.ask(Ask::Submit(transaction)).await {
-            Told::Settled(settlement) => Some(settlement),
-            Told::NoWrapper => None,
+            Told::Settled(settlement) => settlement,
             told => unreachable!("a driver answers a submission with its end, not with {told:?}"),
         }
     }

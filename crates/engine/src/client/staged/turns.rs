@@ -117,7 +117,7 @@ impl Course {
             arguments(&reserve).expect("keys, ranges and numbers have an encoding, as the guards of them had");
         let reservation = admit(&self.registry, id, ThunkId::of::<Reserve>(), encoded);
         let reservation = reservation.expect("it holds less than the transaction that was stale");
-        let settlement = self.submit(reservation).await.expect("a reservation has no wrapper");
+        let settlement = self.submit(reservation).await;
         self.has_reserved |= matches!(settlement.outcome, Outcome::Committed(_));
         settlement
     }

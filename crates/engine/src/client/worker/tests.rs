@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::*;
-use crate::client::{admit_wrapped, arguments, output};
+use crate::client::{admit_call, arguments, output};
 use crate::executor::Answer;
 use plimsoll_core::action::steps::StepOf;
 use plimsoll_core::action::{Action, ActionError, Failed, Run};
@@ -147,8 +147,8 @@ impl World {
     fn commit<T: Thunk>(&mut self, thunk: &T) -> T::Output {
         self.commits += 1;
         let id = TransactionId::from_u128(self.commits);
-        let admitted = admit_wrapped(&self.registry, id, &ThunkId::of::<T>(), &arguments(thunk).unwrap());
-        let mut transaction = admitted.unwrap().unwrap();
+        let admitted = admit_call(&self.registry, id, &ThunkId::of::<T>(), &arguments(thunk).unwrap());
+        let mut transaction = admitted.unwrap();
         stamp(&mut transaction, Level::CURRENT);
         let timestamp = Timestamp::last_at(Hlc::from_unix_millis(self.now_ms));
         let effects = self.registry.evaluate(&transaction, timestamp, &self.rows).unwrap();

@@ -8,6 +8,7 @@ use plimsoll::id::{GroupId, NodeId};
 use plimsoll::prelude::*;
 use plimsoll::thunk::{Delete, Put, Registry, ThunkList};
 use plimsoll::time::Hlc;
+use plimsoll::transaction::Outcome;
 use plimsoll_engine::client;
 use plimsoll_engine::engine::{Policy, Worker};
 use plimsoll_engine::executor::Journal;
@@ -57,6 +58,15 @@ fn counted(tx: &mut Evaluation<'_>, name: u8) -> Result<(), Abort> {
     tx.put(&key(name), found)
 }
 
+/// Whether [`poisonous`] was evaluated.
+static HAS_POISONED: AtomicBool = AtomicBool::new(false);
+
+#[thunk]
+fn poisonous(tx: &mut Evaluation<'_>, name: u8) -> Result<(), Abort> {
+    HAS_POISONED.store(true, Ordering::Relaxed);
+    tx.put(&key(name), Value::default())
+}
+
 /// For each test: whether its [`held`] has begun to wait, and whether it may end.
 static GATES: [(AtomicBool, AtomicBool); 2] = [const { (AtomicBool::new(false), AtomicBool::new(false)) }; 2];
 
@@ -79,7 +89,7 @@ fn until(is_so: impl Fn() -> bool) {
 
 fn registry() -> Arc<Registry> {
     let mut registry = Registry::with_builtins();
-    <(Chase, Take, Counted, Held)>::register_in(&mut registry).unwrap();
+    <(Chase, Take, Counted, Poisonous, Held)>::register_in(&mut registry).unwrap();
     Arc::new(registry)
 }
 
@@ -221,6 +231,24 @@ fn a_speculation_is_not_journaled() {
     let outcomes = Vec::from_iter(journaled);
     assert_eq!(outcomes, Vec::from_iter(settled));
     assert_ne!(outcomes[0], outcomes[1], "there is only one entry to take");
+}
+
+/// The decree may come after the batch was handed out, and the thunk may end the process.
+#[test]
+fn a_record_that_a_decree_skips_is_not_speculated() {
+    let notes = Notes::with_journal(Arc::new(SimulatedDisk::new(1)), Hlc::ZERO, Some(1), Hlc::ZERO).unwrap();
+    let journal = notes.journal().clone();
+    let mut worker = Worker::noting(NodeId::new(1), MemoryState::new(registry()), Policy::default(), notes);
+    evaluate(&mut worker, &Arc::new(first_batch()));
+    let records = [record(10, 10, &take(0, false)), record(11, 11, &poisonous(0))];
+    let batch = Arc::new(batch(&records.each_ref(), at_ms(20)));
+    worker.pipeline().note_effort(COSTLY);
+    worker.pipeline().hand_out(GroupId::ROOT, Arc::clone(&batch), &[]);
+    journal.skip(batch.records[1].0, at_ms(20));
+    assert!(worker.helper().step() && worker.helper().step());
+    let evaluated = evaluate(&mut worker, &batch);
+    assert_eq!(evaluated.settlements[1].outcome, Outcome::Aborted(Abort::Skipped));
+    assert!(!HAS_POISONED.load(Ordering::Relaxed));
 }
 
 /// Lets a helper speculate [`held`] behind a put, and then has the worker evaluate both. `meanwhile`

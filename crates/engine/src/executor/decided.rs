@@ -1,15 +1,133 @@
-//! What a record's result is if its thunk is not to decide that. The engine and every tool that
-//! replays a log ask here, so they cannot differ.
+//! Decides what happens to a record: whether its thunk runs, and whether its result may be applied.
+//! The worker, its helpers and every tool that replays a log ask here, so they cannot differ.
 
 use std::collections::BTreeSet;
 
 use super::serial::SerialExecutor;
+use super::steps::Computed;
 use plimsoll_core::handoff::Voiding;
 use plimsoll_core::record::Header;
 use plimsoll_core::thunk::Effects;
+use plimsoll_core::thunk::build::Build;
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Abort, Transaction};
 use plimsoll_store::Versions;
+
+/// What happens to a record. The first of these cases that applies is the decision.
+///
+/// A poison transaction and a thunk that is not registered are no cases, because they decide no
+/// result. They only keep this process from running a thunk, and stop evaluation before all records
+/// of that time: see [`BatchRun::stop_before`](super::BatchRun::stop_before) and
+/// [`lacking`](super::lacking).
+#[derive(Debug)]
+pub(crate) enum Decision {
+    /// The outcomes of ids decide it: its id is repeated, taken or too old, or it asks about another
+    /// id. This comes first, so that a repeated id gets its first outcome even if the record is void
+    ///
+    Settled(Computed),
+    /// It is void or skipped, by a switch, the fence of a restore, or a decree. This comes before
+    /// the journal, where a held result stays after the other members have voided it.
+    Discarded(Effects),
+    /// It waits for the result of this build, since only its own build may run it.
+    Awaited(Build),
+    /// Its result goes into the journal, and is not applied until a majority has it.
+    Held(Source),
+    /// Its result may be applied at once.
+    Ready(Source),
+}
+
+/// Where the effects of a record's thunk come from. The first that applies is taken.
+#[derive(Debug)]
+pub(crate) enum Source {
+    /// The thunk has run in an earlier process or on another replica, and does not run again.
+    Journal(Effects),
+    /// The thunk runs here, once the caller has written the crash marker.
+    Thunk,
+    /// The same, with this process standing in for the record's build.
+    StandIn,
+}
+
+/// When this replica may apply the result of a record's thunk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Release {
+    AtOnce,
+    AfterMajority,
+}
+
+impl Decision {
+    /// Whether the result is known without a thunk.
+    pub(crate) fn has_result(&self) -> bool {
+        match self {
+            Self::Settled(_) | Self::Discarded(_) => true,
+            Self::Held(source) | Self::Ready(source) => matches!(source, Source::Journal(_)),
+            Self::Awaited(_) => false,
+        }
+    }
+}
+
+/// What is known of records from before: by decrees, and from journals.
+pub(crate) trait EarlierResults {
+    fn decreed(&self, at: Timestamp, transaction: &Transaction) -> Option<Effects>;
+
+    fn journalled(&self, at: Timestamp, transaction: &Transaction) -> Option<Effects>;
+
+    /// Whether this process runs the record in place of its build.
+    fn stands_in(&self, at: Timestamp, build: Build) -> bool;
+}
+
+impl<V: Versions> SerialExecutor<V> {
+    /// What happens to a record if it is applied next. This only reads, and runs no thunk. The
+    /// decision is worthless if the versions have failed meanwhile.
+    #[inline]
+    pub(crate) fn decide(
+        &self,
+        at: Timestamp,
+        header: &Header<'_>,
+        known: &impl EarlierResults,
+        release: Release,
+    ) -> Decision {
+        match self.compute_without_thunk(at, header) {
+            Some(computed) => Decision::Settled(computed),
+            None => self.decide_after_id(at, header, known, release),
+        }
+    }
+
+    /// The same without the case [`Decision::Settled`], for a caller that checks the id itself.
+    /// With groups only the id's home can do that, and it tells the others in its contribution.
+    #[inline]
+    pub(crate) fn decide_after_id(
+        &self,
+        at: Timestamp,
+        header: &Header<'_>,
+        known: &impl EarlierResults,
+        release: Release,
+    ) -> Decision {
+        if self.is_void(header) {
+            return Decision::Discarded(Effects::void());
+        }
+        if let Some(effects) = known.decreed(at, header.transaction) {
+            return Decision::Discarded(effects);
+        }
+        let source = match known.journalled(at, header.transaction) {
+            Some(effects) => Source::Journal(effects),
+            None => match self.registry().unless_own(header.build()) {
+                None => Source::Thunk,
+                Some(build) if known.stands_in(at, build) => Source::StandIn,
+                Some(build) => return Decision::Awaited(build),
+            },
+        };
+        // A voiding takes only records that name a build, so no other result needs a majority.
+        if release == Release::AfterMajority && header.build().is_some() {
+            return Decision::Held(source);
+        }
+        Decision::Ready(source)
+    }
+
+    #[inline]
+    pub(super) fn is_void(&self, header: &Header<'_>) -> bool {
+        header.is_void(self.active.as_ref().map(|active| active.build)) || self.is_fenced && header.is_fenced_out()
+    }
+}
 
 /// What the decrees of the root group have made of records.
 #[derive(Debug, Default)]
@@ -47,30 +165,5 @@ impl Decreed {
     pub(super) fn has_voiding_between(&self, earlier: Timestamp, later: Timestamp) -> bool {
         let mut starts = self.voided.iter().map(|(_, start)| start);
         starts.any(|start| (earlier.hlc..later.hlc).contains(start))
-    }
-}
-
-/// What is known of records from before: by decrees, and from journals.
-pub(crate) trait EarlierResults {
-    fn decreed(&self, at: Timestamp, transaction: &Transaction) -> Option<Effects>;
-
-    fn journalled(&self, at: Timestamp, transaction: &Transaction) -> Option<Effects>;
-}
-
-impl<V: Versions> SerialExecutor<V> {
-    /// The effects of the next record if it is void or skipped, or if a journal has its result.
-    pub(crate) fn recall(&self, (at, header): (Timestamp, &Header<'_>), known: &dyn EarlierResults) -> Option<Effects> {
-        if self.is_void(header) {
-            return Some(Effects::void());
-        }
-        // A held result stays in its node's journal after the others have voided it, so the
-        // decrees come first.
-        let decreed = known.decreed(at, header.transaction);
-        decreed.or_else(|| known.journalled(at, header.transaction))
-    }
-
-    #[inline]
-    pub(super) fn is_void(&self, header: &Header<'_>) -> bool {
-        header.is_void(self.active.as_ref().map(|active| active.build)) || self.is_fenced && header.is_fenced_out()
     }
 }

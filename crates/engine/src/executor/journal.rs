@@ -163,6 +163,7 @@ impl Journal {
         self.0.as_ref().map(records).unwrap_or_default()
     }
 
+    #[inline]
     fn inherited(&self, at: Timestamp) -> Option<Stored> {
         let shared = self.0.as_ref()?;
         let may_have = at.hlc.bits() <= shared.inherited_upto.load(Ordering::Relaxed);
@@ -170,6 +171,7 @@ impl Journal {
     }
 
     /// The effects that a record had when it was evaluated before.
+    #[inline]
     pub(crate) fn recall(&self, at: Timestamp, transaction: &Transaction) -> Option<Effects> {
         let stored = self.inherited(at).filter(|_| runs_users_code(transaction))?;
         let shared = self.0.as_ref()?;
@@ -191,22 +193,15 @@ impl Journal {
     }
 
     /// The same for a decree that skips a record, which may have been handed out before.
-    pub(crate) fn skip(&self, record: Timestamp, start: Hlc) {
+    pub fn skip(&self, record: Timestamp, start: Hlc) {
         if let Some(shared) = &self.0 {
             lock(&shared.decreed).skip(record);
             shared.voided_upto.fetch_max(start.bits(), Ordering::Relaxed);
         }
     }
 
-    /// Whether a record lies above all decrees, and all results of other processes.
-    #[inline]
-    pub(crate) fn is_new(&self, at: Timestamp) -> bool {
-        let is_above = |bound: &AtomicU64| at.hlc.bits() > bound.load(Ordering::Relaxed);
-        let shared = self.0.as_ref();
-        shared.is_none_or(|shared| is_above(&shared.voided_upto) && is_above(&shared.inherited_upto))
-    }
-
     /// The effects that a decree has given a record, in place of those of its thunk.
+    #[inline]
     pub(crate) fn decreed(&self, at: Timestamp, transaction: &Transaction) -> Option<Effects> {
         let shared = self.0.as_ref()?;
         if at.hlc.bits() > shared.voided_upto.load(Ordering::Relaxed) {
@@ -327,6 +322,10 @@ impl EarlierResults for Journal {
 
     fn journalled(&self, at: Timestamp, transaction: &Transaction) -> Option<Effects> {
         self.recall(at, transaction)
+    }
+
+    fn stands_in(&self, at: Timestamp, build: Build) -> bool {
+        Self::stands_in(self, at, build)
     }
 }
 

@@ -29,7 +29,7 @@ pub use assembly::{Assembly, ChunkError, Progress};
 pub use changes::{Changes, ChangesQuery, KeyChange, Place, Search, Sought};
 pub use checkpoint::{Checkpoint, Heading};
 pub use chunk::{Chunk, ChunkCursor};
-pub(crate) use decided::{Decreed, EarlierResults};
+pub(crate) use decided::{Decision, Decreed, EarlierResults, Release, Source};
 pub use exchange::{SnapshotIntake, SnapshotSource, UnreadPiece};
 pub(crate) use feeds::HAS_FEEDS;
 pub(crate) use journal::{Copied, StoredBound};

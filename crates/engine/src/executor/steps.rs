@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::decided::{Decision, Release, Source};
 use super::feeds::Written;
 use super::journal::Journal;
 use super::outcomes::Outcomes;
@@ -21,7 +22,7 @@ use plimsoll_core::id::TransactionId;
 use plimsoll_core::key::{Direction, Key, KeyRange, Value};
 use plimsoll_core::limits::VERSION_RETENTION;
 use plimsoll_core::record::{Header, content_of};
-use plimsoll_core::thunk::build::{Active, Build};
+use plimsoll_core::thunk::build::Active;
 use plimsoll_core::thunk::job::OWN_PREFIX;
 use plimsoll_core::thunk::{
     Effects, Guarded, Order, Registry, Resolve, Skipped, UnknownThunk, View, expiry, required, restore,
@@ -475,43 +476,44 @@ impl<V: Versions> SerialExecutor<V> {
         journal: &Journal,
         known: impl FnOnce(&dyn View) -> Option<Effects>,
     ) -> Result<Computed, UnknownThunk> {
-        if let Some(computed) = self.compute_without_thunk(at, header) {
-            return Ok(computed);
-        }
+        let decision = match self.decide(at, header, journal, Release::AtOnce) {
+            Decision::Settled(computed) => return Ok(computed),
+            decision => decision,
+        };
         let view = self.view(at);
-        let effects = self.effects((at, header), journal, &view, || known(&view))?;
+        let effects = self.effects(decision, (at, header), journal, &view, || known(&view))?;
         Ok(Computed::of_effects(at, header, effects))
     }
 
-    /// What a thunk does over `view`. It runs only if neither the journal nor `known` has the
-    /// effects.
+    /// The effects of a record that is neither settled nor held. If its thunk is to run, it does so
+    /// over `view` unless `known` has the effects, and they are noted in the journal.
+    #[inline]
     pub(crate) fn effects(
         &self,
+        decision: Decision,
         (at, header): (Timestamp, &Header<'_>),
         journal: &Journal,
         view: &dyn View,
         known: impl FnOnce() -> Option<Effects>,
     ) -> Result<Effects, UnknownThunk> {
-        if (!journal.is_new(at) || self.is_void(header))
-            && let Some(effects) = self.recall((at, header), journal)
-        {
-            return Ok(effects);
-        }
         let run = || self.registry().evaluate_parsed(header, at, view);
         let count = |adopted: &Effects| {
             if !view.is_abandoned() {
                 self.registry().count_adopted(&header.call.thunk, adopted);
             }
         };
-        let effects = match self.registry().unless_own(header.build()) {
-            None => known().inspect(count).map_or_else(run, Ok)?,
-            Some(build) if journal.stands_in(at, build) => run().unwrap_or_else(|_| Effects::void()),
-            Some(build) => {
+        let effects = match decision {
+            Decision::Discarded(effects) | Decision::Ready(Source::Journal(effects)) => return Ok(effects),
+            Decision::Ready(Source::Thunk) => known().inspect(count).map_or_else(run, Ok)?,
+            Decision::Ready(Source::StandIn) => run().unwrap_or_else(|_| Effects::void()),
+            Decision::Awaited(build) => {
                 return Err(UnknownThunk {
                     thunk: build.declared(0),
                     versions: Vec::new(),
                 });
             }
+            Decision::Settled(_) => unreachable!("R-4: {at} gets no second outcome"),
+            Decision::Held(_) => unreachable!("R-10: {at} is not applied before a majority has it"),
         };
         if self.versions.failure().is_none() && !view.is_abandoned() {
             journal.note(at, header.transaction, &effects);
@@ -519,27 +521,9 @@ impl<V: Versions> SerialExecutor<V> {
         Ok(effects)
     }
 
-    /// Whether a record names a build, and is neither void nor skipped.
-    pub(crate) fn needs_build(&self, (at, header): (Timestamp, &Header<'_>), journal: &Journal) -> bool {
-        header.build().is_some() && !self.is_void(header) && journal.decreed(at, header.transaction).is_none()
-    }
-
-    /// The other build for whose result a record has to wait, if its thunk is to run.
-    #[inline]
-    pub(crate) fn awaited(&self, (at, transaction): (Timestamp, &Transaction), journal: &Journal) -> Option<Build> {
-        let build = self.registry().foreign(transaction)?;
-        (self.recall((at, &Header::of(transaction)), journal).is_none() && !journal.stands_in(at, build))
-            .then_some(build)
-    }
-
-    /// Returns the result of a record whose thunk need not run. An id that is too old is refused,
-    /// and so is the id of another transaction. An id with an outcome keeps it. A question about
-    /// another id can be answered here. Returns `None` for all other records: they must be
-    /// evaluated.
-    pub fn compute_unevaluated(&self, at: Timestamp, transaction: &Transaction) -> Option<Computed> {
-        self.compute_without_thunk(at, &Header::of(transaction))
-    }
-
+    /// Returns the result of a record that is [settled](Decision::Settled). An id that is too old is
+    /// refused, and so is the id of another transaction. An id with an outcome keeps it. A question
+    /// about another id can be answered here.
     pub(crate) fn compute_without_thunk(&self, at: Timestamp, header: &Header<'_>) -> Option<Computed> {
         let transaction = header.transaction;
         let resolved = || Computed::resolved(at, transaction, self.ledger().resolve(transaction, at));

@@ -21,7 +21,7 @@ use super::damage::Damage;
 use super::speculation::Speculation;
 use super::sync::{Condvar, Mutex, MutexGuard};
 use crate::engine::quota::budget::Budget;
-use crate::executor::{BatchRun, Case, Computed, Journal, Output, Partners, Schedule, Turn};
+use crate::executor::{BatchRun, Case, Computed, Journal, Output, Partners, Release, Schedule, Turn};
 use crate::replica::Notes;
 use lane::{Halt, Lane, Stamped, count_of};
 use plimsoll_core::groups::{Given, Layout};
@@ -190,11 +190,14 @@ impl Pipeline {
         &self.journal
     }
 
-    /// Whether the result of a record must not be applied or told yet.
+    /// When the result of a record may be applied and told.
     #[inline]
-    pub(crate) fn holds_back(&self, (group, at): (GroupId, Timestamp), transaction: &Transaction) -> bool {
+    pub(crate) fn release_of(&self, group: GroupId, at: Timestamp, transaction: &Transaction) -> Release {
         let trust = Trust::of(&transaction.footprint);
-        self.node.is_some_and(|node| !trust.includes(node)) && !self.is_released(group, at)
+        if self.node.is_none_or(|node| trust.includes(node)) || self.is_released(group, at) {
+            return Release::AtOnce;
+        }
+        Release::AfterMajority
     }
 
     #[cold]

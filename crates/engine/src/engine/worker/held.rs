@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use crate::engine::state::shared::Shared;
 use crate::engine::state::snapshot::Snapshot;
-use crate::executor::{Case, Journal, SerialExecutor, lacking, merged};
+use crate::executor::{Case, Decision, Journal, Release, SerialExecutor, Source, lacking, merged};
 use crate::replica::ReplicaState;
 use plimsoll_core::id::{GroupId, TransactionId};
 use plimsoll_core::key::{Direction, Key, KeyRange, Value};
@@ -89,15 +89,17 @@ impl Held {
                     continue;
                 }
             }
-            if self.bytes >= bytes_max
-                || !self.admits((at, header), group, journal)
-                || !executor.needs_build((at, header), journal)
-            {
+            if self.bytes >= bytes_max || !self.admits((at, header), group, journal) {
                 break;
             }
-            let effects = match executor.registry().foreign(transaction) {
-                Some(_) if journal.has(at) => None,
-                _ => match self.effects_of((shared, executor), (at, header), upto, case.as_mut()) {
+            // Its id may depend on the chain, which is not applied, so `effects_of` checks that.
+            let Decision::Held(source) = executor.decide_after_id(at, header, journal, Release::AfterMajority) else {
+                break;
+            };
+            let effects = match source {
+                // No thunk of this node runs over the writes of another build.
+                Source::Journal(_) if executor.registry().foreign(transaction).is_some() => None,
+                source => match self.effects_of((shared, executor), (at, header), source, upto, case.as_mut()) {
                     None => break,
                     effects => effects,
                 },
@@ -123,18 +125,18 @@ impl Held {
         &self,
         (shared, executor): (&Shared<S>, &SerialExecutor<S::Versions>),
         (at, header): (Timestamp, &Header<'_>),
+        source: Source,
         upto: Hlc,
         case: Option<&mut Case>,
     ) -> Option<Effects> {
-        let (transaction, journal, registry) = (header.transaction, shared.pipeline().journal(), executor.registry());
-        let may_run = || match registry.foreign(transaction) {
-            Some(build) => self.chain.is_empty() && journal.stands_in(at, build),
-            None => lacking(registry, transaction).is_none() && shared.pipeline().notes().deadly().all(|one| one != at),
-        };
-        let effects_over = |view: &dyn View| {
-            journal
-                .recall(at, transaction)
-                .or_else(|| may_run().then(|| run(shared, executor, (at, header), upto, view))?)
+        let transaction = header.transaction;
+        let is_poison = || shared.pipeline().notes().deadly().any(|poison| poison == at);
+        let effects_over = |view: &dyn View| match source {
+            Source::Journal(effects) => Some(effects),
+            Source::Thunk if lacking(executor.registry(), transaction).is_some() || is_poison() => None,
+            // The chain may have results of the record's own build, whose writes it does not keep.
+            Source::StandIn if !self.chain.is_empty() => None,
+            Source::Thunk | Source::StandIn => run(shared, executor, (at, header), upto, view),
         };
         let with_held = WithHeld(&executor.view(at), &self.written);
         let sees_all = self.opaque.is_none() && !self.ids.contains(&transaction.id);

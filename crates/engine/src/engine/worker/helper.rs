@@ -12,7 +12,7 @@ use crate::engine::state::pipeline::Task;
 use crate::engine::state::shared::Shared;
 use crate::engine::state::snapshot::Snapshot;
 use crate::engine::state::speculation::{Read, Speculation};
-use crate::executor::Computed;
+use crate::executor::{Computed, Decision, Release, Source};
 use crate::replica::ReplicaState;
 use plimsoll_core::id::GroupId;
 use plimsoll_core::key::{Direction, Key, KeyRange};
@@ -62,9 +62,10 @@ impl<S: ReplicaState> Helper<S> {
 /// the record needs its turn, it is left to the worker.
 pub(crate) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, announce: impl FnOnce()) {
     // Held results are computed in order, but the group's contribution need not wait for that.
-    let is_held = shared
+    let release = shared
         .pipeline()
-        .holds_back((task.group, task.at), &task.record.transaction);
+        .release_of(task.group, task.at, &task.record.transaction);
+    let is_held = release == Release::AfterMajority;
     if is_held && (task.case.is_none() || task.speculation.is_some()) {
         return;
     }
@@ -77,20 +78,18 @@ pub(crate) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, 
     // A failure shows only while the state stays locked.
     let has_failed = Cell::new(false);
     let is_failed = |state: &S| state.executor().versions().failure().is_some();
-    let unevaluated = || {
-        let (found, is_wrong) =
-            shared.look(|state| (state.executor().compute_without_thunk(at, header), is_failed(state)));
-        has_failed.set(is_wrong);
-        found
+    let decide = || {
+        shared.look(|state| {
+            let decision = state.executor().decide(at, header, journal, release);
+            has_failed.set(is_failed(state));
+            decision
+        })
     };
-    let is_own = task.registry.foreign(transaction).is_none();
     if let Some(speculation) = &task.speculation {
         let own = Speculative { shared, speculation };
         let whole = case.as_ref().map(|case| case.view(transaction, &own));
         let view: &dyn View = whole.as_ref().map_or(&own, |whole| whole);
-        if is_own
-            && unevaluated().is_none()
-            && !journal.has(at)
+        if let Decision::Ready(Source::Thunk) = decide()
             && let Ok(effects) = task.registry.evaluate_parsed(&Header::tentative(transaction), at, view)
         {
             speculation.end(effects);
@@ -104,18 +103,20 @@ pub(crate) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, 
     };
     // A result is useless if a read has failed. The worker will notice the failure.
     let is_sound = || !own.is_beyond.get() && !has_failed.get() && own.snapshot.checked(()).is_ok();
-    let run = |view: &dyn View| {
-        if is_held {
-            return None;
-        }
-        let recalled = shared.read().executor().recall((at, header), journal);
-        recalled.or_else(|| {
-            is_own.then(announce)?;
+    let effects_of = |decision, view: &dyn View| match decision {
+        Decision::Discarded(effects) | Decision::Ready(Source::Journal(effects)) => Some(effects),
+        Decision::Ready(Source::Thunk) => {
+            announce();
             let effects = task.registry.evaluate_parsed(header, at, view).ok()?;
-            (!view.is_abandoned() && is_sound() && task.is_current())
-                .then(|| journal.note(at, transaction, &effects))?;
+            if view.is_abandoned() || !is_sound() || !task.is_current() {
+                return None;
+            }
+            journal.note(at, transaction, &effects);
             Some(effects)
-        })
+        }
+        // The worker waits for other replicas, and stands in for other builds.
+        Decision::Awaited(_) | Decision::Held(_) | Decision::Ready(Source::StandIn) => None,
+        Decision::Settled(_) => unreachable!("R-4: {at} gets no second outcome"),
     };
     let result = match &mut case {
         Some(case) => {
@@ -124,9 +125,18 @@ pub(crate) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, 
                 has_failed.set(is_failed(state));
             });
             // A case shows only what the schedule has waited for.
-            case.attempt(transaction, &own.snapshot, run)
+            case.attempt(transaction, &own.snapshot, |view| {
+                if is_held {
+                    return None;
+                }
+                let decision = shared.read().executor().decide_after_id(at, header, journal, release);
+                effects_of(decision, view)
+            })
         }
-        None => unevaluated().or_else(|| Some(Computed::of_effects(at, header, run(&own)?))),
+        None => match decide() {
+            Decision::Settled(computed) => Some(computed),
+            decision => effects_of(decision, &own).map(|effects| Computed::of_effects(at, header, effects)),
+        },
     };
     if is_sound() {
         task.end(case, result);

@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 use super::Worker;
 use crate::engine::state::pipeline::{DiskJob, DiskThreads, Prefetcher};
 use crate::engine::state::shared::Shared;
+use crate::executor::{Decision, Release, Source};
 use crate::replica::ReplicaState;
 use plimsoll_core::groups::GroupMap;
 use plimsoll_core::id::GroupId;
@@ -62,10 +63,11 @@ fn prefetch<S: ReplicaState>(root: &Arc<Shared<S>>) {
         let header = &Header::tentative(&record.transaction);
         // A record that will not run in its turn may be one that crashes the process.
         let will_run = |state: &S| {
-            let executor = state.executor();
-            executor.compute_without_thunk(at, header).is_none()
-                && executor.recall((at, header), pipeline.journal()).is_none()
+            // Nothing of this run is applied, so it does not matter whether the result is held.
+            let decision = state.executor().decide(at, header, pipeline.journal(), Release::AtOnce);
+            matches!(decision, Decision::Ready(Source::Thunk))
         };
+        // The thunk of another build never runs here, which saves the look-up of its id.
         if registry.foreign(&record.transaction).is_none() && own.look(will_run) {
             let state = own.read();
             let snapshot = state.executor().applied();

@@ -14,7 +14,7 @@ use crate::engine::state::shared::Shared;
 
 use super::credit::Credit;
 use crate::engine::messages::{Done, Dump, Prices, Question, Task};
-use crate::executor::{BatchRun, Computed, Journal, Pager, Partners, Turn, lacking};
+use crate::executor::{BatchRun, Computed, Decision, Journal, Pager, Partners, Release, Source, Turn, lacking};
 use crate::replica::{Recent, ReplicaState};
 use plimsoll_core::groups::{Given, GroupBug, Route};
 use plimsoll_core::handoff::{Batch, Evaluated};
@@ -479,48 +479,9 @@ fn next_of<S: ReplicaState>(
 ) -> Option<Computed> {
     *wait = None;
     let (group, pipeline, at) = (shared.id, shared.pipeline(), run.upcoming()?);
-    // The node of any other group does not hand out a poison transaction (I-31).
-    if group == GroupId::ROOT {
-        let (state, transaction) = (shared.read(), &run.upcoming_record()?.transaction);
-        if let Some(build) = state.executor().awaited((at, transaction), pipeline.journal())
-            && state.executor().compute_unevaluated(at, transaction).is_none()
-            && state.executor().versions().failure().is_none()
-        {
-            *wait = Some((at, Wait::Result(build)));
-            return None;
-        }
-        let is_held = pipeline.holds_back((group, at), transaction)
-            && state
-                .executor()
-                .needs_build((at, &Header::of(transaction)), pipeline.journal())
-            && state.executor().compute_unevaluated(at, transaction).is_none();
-        let lacks = || lacking(state.executor().registry(), transaction).filter(|_| !pipeline.journal().has(at));
-        if let Some(thunk) = is_held.then(lacks).flatten() {
-            run.block(at, thunk);
-            return None;
-        }
-        let mut notes = pipeline.notes();
-        // What has crashed another build does not run here.
-        let is_own = |deadly: &Timestamp| {
-            run.transaction_at(*deadly)
-                .is_some_and(|one| state.executor().registry().foreign(one).is_none())
-        };
-        let deadly = notes.deadly().find(is_own);
-        if deadly.is_some_and(|deadly| run.stop_before(deadly)) {
-            return None;
-        }
-        if is_held {
-            *wait = Some((at, Wait::Majority));
-            return None;
-        }
-        notes.spare_if(at, || {
-            let transaction = run.transaction_at(at).expect("it is the next record");
-            let (executor, header) = (state.executor(), &Header::of(transaction));
-            header.build().is_some()
-                && (executor.recall((at, header), pipeline.journal()).is_some()
-                    || executor.compute_without_thunk(at, header).is_some())
-        });
-        notes.begin_record((at, group), upto);
+    // Any other group decides within its attempt, once the id's home has let the record pass.
+    if group == GroupId::ROOT && !begin_in_root(shared, run, upto, wait) {
+        return None;
     }
     let (speculation, case) = loop {
         match pipeline.come_to(group, at, run) {
@@ -556,26 +517,31 @@ fn next_of<S: ReplicaState>(
             let may_adopt = speculation.is_some() && case.is_local();
             case.look_up(transaction, executor);
             let result = case.attempt(transaction, &own, |view| {
-                if let Some(build) = executor.awaited((at, transaction), pipeline.journal()) {
-                    *wait = Some((at, Wait::Result(build)));
-                    return None;
-                }
-                let (header, journal) = (&Header::of(transaction), pipeline.journal());
-                if pipeline.holds_back((group, at), transaction) && executor.needs_build((at, header), journal) {
-                    // Only this attempt can ask other groups for the rows that the thunk fetches.
-                    if journal.recall(at, transaction).is_none() {
-                        let effects = held::run(shared, executor, (at, header), upto, view)?;
-                        journal.adopt([(at, Journal::result_of(&effects))]);
+                let header = &Header::of(transaction);
+                let journal = pipeline.journal();
+                let release = pipeline.release_of(group, at, transaction);
+                let decision = match executor.decide_after_id(at, header, journal, release) {
+                    Decision::Awaited(build) => {
+                        *wait = Some((at, Wait::Result(build)));
+                        return None;
                     }
-                    *wait = Some((at, Wait::Majority));
-                    return None;
-                }
-                pipeline
-                    .notes()
-                    .spare_if(at, || executor.recall((at, header), journal).is_some());
-                pipeline.notes().begin_record((at, group), upto);
+                    Decision::Held(source) => {
+                        // Only this attempt can ask other groups for the rows that the thunk fetches.
+                        if let Source::Thunk | Source::StandIn = source {
+                            let effects = held::run(shared, executor, (at, header), upto, view)?;
+                            journal.adopt([(at, Journal::result_of(&effects))]);
+                        }
+                        *wait = Some((at, Wait::Majority));
+                        return None;
+                    }
+                    decision => decision,
+                };
+                let mut notes = pipeline.notes();
+                notes.spare_if(at, || decision.has_result());
+                notes.begin_record((at, group), upto);
+                drop(notes);
                 let known = || may_adopt.then(|| adopt(&own))?;
-                let effects = executor.effects((at, header), journal, view, known);
+                let effects = executor.effects(decision, (at, header), journal, view, known);
                 Some(effects.expect("a group stops before a record whose code is not declared"))
             });
             let result = executor
@@ -589,4 +555,70 @@ fn next_of<S: ReplicaState>(
     // The id alone may have decided the outcome.
     speculation.iter().for_each(|unused| unused.abandon());
     computed
+}
+
+/// Writes the crash marker for the root group's next record. Returns `false` instead if the record
+/// has to `wait`, or if evaluation stops before it.
+#[inline]
+fn begin_in_root<S: ReplicaState>(
+    shared: &Shared<S>,
+    run: &mut BatchRun<'_>,
+    upto: Hlc,
+    wait: &mut Option<(Timestamp, Wait)>,
+) -> bool {
+    let pipeline = shared.pipeline();
+    let journal = pipeline.journal();
+    let state = shared.read();
+    let executor = state.executor();
+    let at = run.upcoming().expect("a record is in turn");
+    let transaction = &run.upcoming_record().expect("a record is in turn").transaction;
+    let release = pipeline.release_of(GroupId::ROOT, at, transaction);
+
+    // The usual record cannot wait, so it is decided only once, by the thread that evaluates it.
+    let may_wait = release == Release::AfterMajority || executor.registry().foreign(transaction).is_some();
+    let mut is_held = false;
+    if may_wait {
+        match executor.decide(at, &Header::of(transaction), journal, release) {
+            // The look-up of the id has failed, so the record may be settled after all. Whoever
+            // evaluates or holds it meets the damage too, and has it repaired.
+            Decision::Awaited(_) if executor.versions().failure().is_some() => {
+                is_held = release == Release::AfterMajority;
+            }
+            Decision::Awaited(build) => {
+                *wait = Some((at, Wait::Result(build)));
+                return false;
+            }
+            Decision::Held(Source::Thunk) => {
+                if let Some(thunk) = lacking(executor.registry(), transaction) {
+                    run.block(at, thunk);
+                    return false;
+                }
+                is_held = true;
+            }
+            Decision::Held(Source::Journal(_) | Source::StandIn) => is_held = true,
+            Decision::Settled(_) | Decision::Discarded(_) | Decision::Ready(_) => {}
+        }
+    }
+
+    // Only the root group's node hands out a poison transaction (I-31). One that has crashed
+    // another build does not run here, so it stops nothing.
+    let mut notes = pipeline.notes();
+    let is_own = |poison: &Timestamp| {
+        run.transaction_at(*poison)
+            .is_some_and(|one| executor.registry().foreign(one).is_none())
+    };
+    let poison = notes.deadly().find(is_own);
+    if poison.is_some_and(|poison| run.stop_before(poison)) {
+        return false;
+    }
+    if is_held {
+        *wait = Some((at, Wait::Majority));
+        return false;
+    }
+    notes.spare_if(at, || {
+        let header = &Header::of(run.transaction_at(at).expect("it is the next record"));
+        header.build().is_some() && executor.decide(at, header, journal, release).has_result()
+    });
+    notes.begin_record((at, GroupId::ROOT), upto);
+    true
 }

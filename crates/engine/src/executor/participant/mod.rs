@@ -16,6 +16,7 @@ mod views;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use super::decided::Release;
 use super::journal::Journal;
 use super::pager::Pager;
 use super::schedule::Schedule;
@@ -125,7 +126,9 @@ impl Participant {
         self.first().filter(|first| first.hlc <= upto)?;
         self.next_by(executor, |at, transaction, view| {
             announce(at);
-            let effects = executor.effects((at, &Header::of(transaction)), &journal, view, || None);
+            let header = &Header::of(transaction);
+            let decision = executor.decide_after_id(at, header, &journal, Release::AtOnce);
+            let effects = executor.effects(decision, (at, header), &journal, view, || None);
             Some(effects.expect("a group stops before a record whose code is not declared"))
         })
     }

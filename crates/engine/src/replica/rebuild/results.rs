@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::sources::{RebuildError, Source, Sources};
-use crate::executor::{Decreed, EarlierResults, Journal, SerialExecutor, lacking};
+use crate::executor::{self, Decision, Decreed, EarlierResults, Journal, Release, SerialExecutor, lacking};
 use crate::replica::Deployed;
 use crate::replica::provenance::Provenance;
 use plimsoll_core::key::Value;
@@ -133,7 +133,8 @@ impl<'a> Results<'a> {
         Journal::effects_of(self.own.get(&at).or(self.others.get(&at))?)
     }
 
-    /// The effects of the next record of `executor`, whose thunk would see `view`.
+    /// The effects of the next record of `executor`, whose id the caller has checked, and whose thunk
+    /// would see `view`.
     pub(super) fn effects(
         &self,
         executor: &Executor,
@@ -141,8 +142,12 @@ impl<'a> Results<'a> {
         transaction: &Transaction,
         view: &dyn View,
     ) -> Result<Effects, Unreplayed> {
-        if let Some(effects) = executor.recall((at, &Header::of(transaction)), self) {
-            return Ok(effects);
+        match executor.decide_after_id(at, &Header::of(transaction), self, Release::AtOnce) {
+            Decision::Discarded(effects) | Decision::Ready(executor::Source::Journal(effects)) => return Ok(effects),
+            // No node is left to wait for, so the provenance of the sources decides whether this
+            // program may run the thunk.
+            Decision::Awaited(_) | Decision::Ready(executor::Source::Thunk | executor::Source::StandIn) => {}
+            Decision::Settled(_) | Decision::Held(_) => unreachable!("the id is checked, and nothing is held"),
         }
         let is_vouched = self.is_vouched && lacking(self.registry, transaction).is_none();
         if self.is_changed(at, transaction) && !is_vouched && at.hlc <= self.unjournalled_upto {
@@ -183,5 +188,9 @@ impl EarlierResults for Results<'_> {
         // Another replica may have computed its result from a state that has diverged.
         let of_others = || self.others.get(&at).filter(|_| self.is_changed(at, transaction));
         Journal::effects_of(self.own.get(&at).or_else(of_others)?)
+    }
+
+    fn stands_in(&self, _: Timestamp, _: Build) -> bool {
+        false
     }
 }

@@ -8,7 +8,7 @@ use crate::engine::peer::ResultBound;
 use crate::engine::rollout::holding::Holding;
 use crate::engine::rollout::release_journal;
 use crate::engine::{Pipeline, Shape};
-use crate::executor::{Journal, SerialExecutor};
+use crate::executor::{Decision, Journal, Release, SerialExecutor, Source};
 use crate::replica::Notes;
 use crate::testing::at;
 use crate::testing::{config, node};
@@ -249,17 +249,13 @@ fn a_voiding_overrides_a_result_that_was_held() {
         ..call_of(build, 1)
     };
     let executor = SerialExecutor::new(Arc::default(), MemoryVersions::default());
-    let recalled = || {
-        executor
-            .recall((at(25), &Header::of(&call)), cx.journal())
-            .map(|effects| effects.outcome)
-    };
+    let decide = || executor.decide_after_id(at(25), &Header::of(&call), cx.journal(), Release::AfterMajority);
     let held = Effects::aborted(Abort::Refused("too dear".into()), 0);
     cx.journal().adopt([(at(25), Journal::result_of(&held))]);
-    assert_eq!(recalled(), Some(held.outcome));
+    assert!(matches!(decide(), Decision::Held(Source::Journal(effects)) if effects == held));
     cx.journal()
         .void(Voiding::From(at(25).hlc, Class::of(build, Trust::All)), at(40).hlc);
-    assert_eq!(recalled(), Some(Effects::void().outcome));
+    assert!(matches!(decide(), Decision::Discarded(effects) if effects == Effects::void()));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use plimsoll::table::catalog::TABLES;
 use plimsoll::thunk::{DeleteRange, Put, Registry};
 use plimsoll_backup::Archive;
 use plimsoll_core::table::range_of;
-use plimsoll_engine::internal::{Administer, OwnTable, is_protected, level, registry_at};
+use plimsoll_engine::internal::{Administer, OwnTable, is_protected};
 
 use crate::changes::{Expect, Facts};
 use crate::programs::{
@@ -96,7 +96,9 @@ impl Model {
         }
         // The thunk of level 3 writes the catalog and all rows as 0.2.0 does. That release could store
         // neither an address nor a hash map in a tagged enum.
-        let registry = registry_at(self.running.registry(true), level(3));
+        let registry = self.running.registry(true);
+        let present = Vec::from_iter(registry.tables().map(|table| table.thunk()));
+        let registry = registry.without(|thunk| present.contains(thunk));
         self.site.start(registry.clone()).await.unwrap();
         self.write((0..12).filter(self.is_of_level_3())).await;
         let thunk = OwnTable {

@@ -15,8 +15,9 @@ use plimsoll::table::catalog::{TABLES, TableState};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::{Outcome, ThunkId, Versioned};
 use plimsoll_core::thunk::{Keys, Portion, Put, Registry, View, Wrapped};
+use plimsoll_core::transaction::Transaction;
 use plimsoll_engine::client::admit;
-use plimsoll_engine::internal::{Administer, OwnTable, is_protected, level, stamp};
+use plimsoll_engine::internal::{Administer, OwnTable, is_protected};
 
 #[derive(Clone)]
 pub(crate) struct Stepped {
@@ -106,7 +107,7 @@ impl Stepped {
     fn evaluate(&mut self, registry: &Registry, thunk: ThunkId, arguments: Value) -> Result<(), String> {
         let wrapped = Wrapped::new(thunk, arguments, Keys::Declared).encode();
         let mut record = admit(registry, Plimsoll::new_id(), Wrapped::id(), wrapped).unwrap();
-        stamp(&mut record, level(self.level));
+        stamp_as_of(self.level, &mut record);
         // A real database does not go on with a build before it declares the table again.
         let now = Timestamp::last_at(Hlc::from_unix_millis(4_102_444_800_000));
         let (effects, _) = registry.try_out(&record, now, self).unwrap();
@@ -121,6 +122,21 @@ impl Stepped {
         }
         Ok(())
     }
+}
+
+/// Stamps a wrapped record as a coordinator at this level did.
+pub(crate) fn stamp_as_of(level: u32, record: &mut Transaction) {
+    const STAMP_BITS: u8 = 0x1c;
+    let stamp = match level {
+        3 => 0x00,
+        4 => 0x04,
+        5 => 0x0c,
+        6 => 0x1c,
+        _ => panic!("level {level} has no stamp of its own"),
+    };
+    let mut bytes = record.arguments.as_bytes().to_vec();
+    bytes[0] = (bytes[0] & !STAMP_BITS) | stamp;
+    record.arguments = Value::new(bytes);
 }
 
 impl View for Stepped {

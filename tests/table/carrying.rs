@@ -9,11 +9,11 @@ use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::{Outcome, ThunkId, Versioned};
 use plimsoll_core::thunk::{Direction, Get, Keys, Portion, Put, Registry, View, Wrapped};
 use plimsoll_engine::client::admit;
-use plimsoll_engine::internal::{level, stamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::{STRICT, builder};
+use crate::stepped::stamp_as_of;
 
 const LIKE_EXPIRED: &[u8] = b"a file\x01\0\x01\0\0\0\0\0\0\0\x0a\xffrow:v1\xff";
 
@@ -196,7 +196,7 @@ fn a_record_of_level_3_still_takes_such_a_value_for_expired() {
     let wrapped = Wrapped::new(ThunkId::of::<Get>(), get, Keys::Declared).encode();
     let mut record = admit(&registry, Plimsoll::new_id(), Wrapped::id(), wrapped).unwrap();
     for (number, seen) in [(3, None), (4, Some(Value::new(LIKE_EXPIRED)))] {
-        stamp(&mut record, level(number));
+        stamp_as_of(number, &mut record);
         let effects = registry
             .evaluate(&record, Timestamp::last_at(Hlc::from_bits(9)), &File)
             .unwrap();

@@ -164,7 +164,7 @@ impl Replay<'_> {
         }
         let mut transaction =
             admit(&self.registries[0], id, thunk.clone(), arguments.clone()).map_err(|error| error.to_string())?;
-        stamp(&mut transaction, plimsoll_core::thunk::Level::CURRENT);
+        stamp(&mut transaction);
         if let Some(layout) = self.layout {
             layout.mark(&mut transaction);
             plimsoll_engine::internal::groups::mark_home(layout, &mut transaction);

@@ -1,7 +1,5 @@
 //! The rules of evaluation that a record names, and how it names them.
 
-use crate::thunk::Level;
-
 /// The bits of a wrapper's first byte that hold its stamp. The lowest two bits hold its kind, and
 /// the highest three are zero, for later levels.
 pub(super) const STAMP_BITS: u8 = STAMP_OF_6;
@@ -9,6 +7,9 @@ pub(super) const STAMP_BITS: u8 = STAMP_OF_6;
 const STAMP_OF_4: u8 = 0b100;
 const STAMP_OF_5: u8 = 0b1100;
 const STAMP_OF_6: u8 = 0b1_1100;
+
+/// The version of the thunk by which a switch names the latest rules. A switch has no wrapper.
+pub(super) const SWITCH_VERSION: u32 = 3;
 
 /// The rules by which a record is evaluated. A logged record has the same outcome in every release,
 /// so a rule changes only for records that say so, and never by the level of the replica.
@@ -32,19 +33,8 @@ pub(crate) enum Rules {
 }
 
 impl Rules {
-    /// For evaluations that are never logged, such as queries.
+    /// Those of new records, and of evaluations that are never logged, such as queries.
     pub(crate) const LATEST: Self = Self::Level6;
-
-    /// The rules under which a coordinator at this level puts a wrapper.
-    #[inline]
-    pub(super) fn at(level: Level) -> Self {
-        match level {
-            _ if level >= Level::THIRD_STAMP => Self::Level6,
-            _ if level >= Level::SECOND_STAMP => Self::Level5,
-            _ if level >= Level::SCHEMAS => Self::Stamped,
-            _ => Self::Wrapped,
-        }
-    }
 
     /// The [bits](STAMP_BITS) by which a wrapper names these rules.
     #[inline]
@@ -65,15 +55,6 @@ impl Rules {
             _ if first & STAMP_OF_5 == STAMP_OF_5 => Self::Level5,
             _ if first & STAMP_OF_4 != 0 => Self::Stamped,
             _ => Self::Wrapped,
-        }
-    }
-
-    /// The version of the thunk by which a switch names these rules. A switch has no wrapper.
-    pub(super) fn switch_version(self) -> u32 {
-        match self {
-            Self::Bare | Self::Wrapped | Self::Stamped => 1,
-            Self::Level5 => 2,
-            Self::Level6 => 3,
         }
     }
 

@@ -1,42 +1,38 @@
-//! How a coordinator puts a transaction under the rules of its cluster's level.
+//! How a coordinator puts a transaction under the rules of evaluation.
 //!
 //! A logged record evaluates alike in every release, and clients do not know the level. So the
 //! coordinator writes the rules into the record before it is logged.
 
-use super::rules::Rules;
+use super::rules::SWITCH_VERSION;
 use super::wrapped::Wrapped;
 use crate::codec::{decode_value, encode_value};
 use crate::thunk::build::is_switch;
 use crate::thunk::job::failures;
-use crate::thunk::{Delete, DeleteRange, DeleteRanges, Level, Operation, Operations, Refuse, Thunk, protected};
+use crate::thunk::{Delete, DeleteRange, DeleteRanges, Operation, Operations, Refuse, Thunk, protected};
 use crate::transaction::{ThunkId, Transaction};
 
 /// Stamps a wrapper. A bare record has no room for a stamp, but declares what it writes: if that is
 /// protected, the record is replaced by one that does what the rules demand.
-pub fn stamp(transaction: &mut Transaction, level: Level) {
+pub fn stamp(transaction: &mut Transaction) {
     if Wrapped::is(&transaction.thunk) {
-        return Wrapped::stamp(&mut transaction.arguments, level);
+        return Wrapped::stamp(&mut transaction.arguments);
     }
     if is_switch(&transaction.thunk) {
-        transaction.thunk.version = Rules::at(level).switch_version();
+        transaction.thunk.version = SWITCH_VERSION;
         return;
     }
-    if level < Level::SCHEMAS {
-        return;
-    }
-    let may_delete_failures = level >= Level::SECOND_STAMP;
     if let Some(key) = transaction
         .footprint
         .writes
         .iter()
         .find(|key| protected::is_protected(key))
-        && !(may_delete_failures && only_deletes_failures(transaction))
+        && !only_deletes_failures(transaction)
     {
         let reason = protected::protection(&transaction.submitted_thunk(), key);
         replace(transaction, &Refuse { reason });
     } else if transaction.thunk.name == DeleteRange::NAME
         && let Ok(DeleteRange { range }) = decode_value(&transaction.arguments)
-        && !(may_delete_failures && failures().covers(&range))
+        && !failures().covers(&range)
     {
         let ranges = protected::unprotected(&range.of_users());
         if ranges != [range.of_users()] {
@@ -70,6 +66,7 @@ mod tests {
     use super::*;
     use crate::id::TransactionId;
     use crate::key::Value;
+    use crate::record::rules::Rules;
     use crate::record::{Keys, Submitted};
     use crate::thunk::build::switch;
     use crate::transaction::Footprint;
@@ -91,33 +88,35 @@ mod tests {
 
     /// These bytes are logged, so they are part of the format.
     #[test]
-    fn a_wrapper_gets_the_stamp_of_its_level_whatever_stamp_it_came_with() {
-        let levels = [
-            (3, 0x00, Rules::Wrapped),
-            (4, 0x04, Rules::Stamped),
-            (5, 0x0c, Rules::Level5),
-            (6, 0x1c, Rules::Level6),
+    fn a_wrapper_gets_the_latest_stamp_whatever_stamp_it_came_with() {
+        let stamps = [
+            (0x00, Rules::Wrapped),
+            (0x04, Rules::Stamped),
+            (0x0c, Rules::Level5),
+            (0x1c, Rules::Level6),
         ];
         // A version beyond one byte needs the general encoding.
         for (version, kind) in [(1, 2), (256, 0)] {
-            let name = "pay".into();
-            let wrapped = Wrapped::new(ThunkId { name, version }, Value::from("xy"), Keys::Open);
-            let mut record = record(Wrapped::id(), wrapped.encode());
-            for (level, bits, rules) in levels.into_iter().chain(levels.into_iter().rev()) {
-                stamp(&mut record, Level::new(level));
-                assert_eq!(record.arguments.as_bytes()[0], kind | bits);
+            for (bits, rules) in stamps {
+                let name = "pay".into();
+                let wrapped = Wrapped::new(ThunkId { name, version }, Value::from("xy"), Keys::Open).encode();
+                let arguments = Value::joined([&[kind | bits], &wrapped.as_bytes()[1..]]);
+                let mut record = record(Wrapped::id(), arguments);
                 assert_eq!(rules_of(&record), rules);
+                stamp(&mut record);
+                assert_eq!(record.arguments.as_bytes()[0], kind | 0x1c);
+                assert_eq!(rules_of(&record), Rules::LATEST);
             }
         }
-        assert_eq!(Rules::at(Level::CURRENT), Rules::LATEST);
     }
 
     #[test]
-    fn a_switch_names_the_rules_of_its_level_by_its_version() {
-        for (level, version, rules) in [(4, 1, Rules::Stamped), (5, 2, Rules::Level5), (6, 3, Rules::Level6)] {
-            let mut record = record(switch(), Value::default());
-            stamp(&mut record, Level::new(level));
-            assert_eq!((record.thunk.version, rules_of(&record)), (version, rules));
+    fn a_switch_names_its_rules_by_its_version() {
+        for (version, rules) in [(1, Rules::Stamped), (2, Rules::Level5), (3, Rules::Level6)] {
+            let mut record = record(ThunkId { version, ..switch() }, Value::default());
+            assert_eq!(rules_of(&record), rules);
+            stamp(&mut record);
+            assert_eq!((record.thunk.version, rules_of(&record)), (3, Rules::LATEST));
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::encoding::{Decode, Encode};
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Key, KeyRange, Value};
 use crate::thunk::job::Run;
-use crate::thunk::{Evaluation, Guards, Level, Thunk};
+use crate::thunk::{Evaluation, Guards, Thunk};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, ThunkId, Transaction, WRAPPER_NAME};
 
@@ -168,9 +168,9 @@ impl Wrapped {
         Rules::of_wrapper(arguments.as_bytes().first().copied().unwrap_or(0))
     }
 
-    /// Replaces the stamp by that of `level`, whatever the client has sent.
-    pub(super) fn stamp(arguments: &mut Value, level: Level) {
-        let stamp = Rules::at(level).stamp();
+    /// Replaces the stamp by that of the latest rules, whatever the client has sent.
+    pub(super) fn stamp(arguments: &mut Value) {
+        let stamp = Rules::LATEST.stamp();
         if let [first, rest @ ..] = arguments.as_bytes()
             && first & STAMP_BITS != stamp
         {

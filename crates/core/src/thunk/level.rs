@@ -36,40 +36,6 @@ impl Level {
     /// The highest level that this release supports. It rises with releases.
     pub const CURRENT: Self = Self(7);
 
-    /// Records in the wrapper: open transactions, typed reasons that name their type, a single NaN,
-    /// and described rows.
-    pub const WRAPPER: Self = Self(3);
-
-    /// Jobs and expiry.
-    pub const JOBS: Self = Self(3);
-
-    /// Stamped records: exact rows, jobs and calls with named arguments, and protected keys.
-    pub const SCHEMAS: Self = Self(4);
-
-    /// Claims, and records that one group runs for the others.
-    pub const CLAIMS: Self = Self(4);
-
-    /// Records with the second stamp, and deletions of the failures of jobs.
-    pub const SECOND_STAMP: Self = Self(5);
-
-    /// Records that say which members they trust, held results, and takeovers.
-    pub const TRUST: Self = Self(5);
-
-    /// The job that deletes rows in batches.
-    pub const DELETE_LATER: Self = Self(5);
-
-    /// Feeds of changes.
-    pub const FEEDS: Self = Self(5);
-
-    /// Records with the third stamp.
-    pub const THIRD_STAMP: Self = Self(6);
-
-    /// Transactions of a feed's consumer that involve one group each.
-    pub const FEEDS_BY_GROUP: Self = Self(6);
-
-    /// Runs that take the next batch of a built-in job, so that several can be under way.
-    pub const CHAINED_BATCHES: Self = Self(6);
-
     /// The name of the thunk that raises a cluster's level.
     #[doc(hidden)]
     pub const THUNK: &'static str = "plimsoll.level";

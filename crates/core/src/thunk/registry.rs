@@ -34,11 +34,10 @@ use super::twice;
 use super::unwind::catch;
 use super::{Evaluation, Level, Order, Refuse, Reserve, Resolve, Thunk, View, Wrapped, register_builtins};
 use crate::codec::{self, DecodeError, Dialect};
-use crate::feed::{Advance, GroupAdvance};
+use crate::feed::Advance;
 use crate::key::{Key, Value};
 use crate::limits::{THUNK_NAME_BYTES_MAX, THUNKS_MAX};
 use crate::record::{Declaration, Header, Kind, Rules, Submitted};
-use crate::table::deletion::DeleteLater;
 use crate::time::Timestamp;
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId, ThunkName, Transaction, hash_of_name};
 
@@ -301,20 +300,17 @@ impl Registry {
         self.layout.as_deref()
     }
 
-    /// Whether `thunk` is one of Plimsoll's own that only higher levels have.
-    pub fn is_newer_than(level: Level, thunk: &ThunkId) -> bool {
-        level < Level::SCHEMAS && super::needs_stamp(thunk)
-            || level < Level::DELETE_LATER && thunk.name == DeleteLater::NAME
-            || level < Level::FEEDS && Advance::is(thunk)
-            || level < Level::FEEDS_BY_GROUP && Advance::is(thunk) && thunk.version == GroupAdvance::VERSION
+    /// Removes thunks, so that the registry stands for an earlier release in a test.
+    #[doc(hidden)]
+    pub fn without(mut self, is_removed: impl Fn(&ThunkId) -> bool) -> Self {
+        self.thunks.retain(|thunk, _| !is_removed(thunk));
+        self
     }
 
-    pub fn without_levels_above(mut self, level: Level) -> Self {
-        self.thunks.retain(|thunk, _| !Self::is_newer_than(level, thunk));
-        for higher in level.above() {
-            self.thunks.shift_remove(&higher.thunk());
-        }
-        self
+    /// Removes the raises to higher levels, so that a cluster with this registry stays at `level`.
+    #[doc(hidden)]
+    pub fn without_levels_above(self, level: Level) -> Self {
+        self.without(|thunk| level.above().any(|higher| higher.thunk() == *thunk))
     }
 
     /// The registered thunks, ascending.

@@ -12,7 +12,7 @@ use plimsoll_core::key::{Direction, Key, KeyRange};
 use plimsoll_core::record::stamp;
 use plimsoll_core::thunk::action_queue::{counted_range, due_entry, due_range};
 use plimsoll_core::thunk::action_tally::{Tally, add_tally, tally_range};
-use plimsoll_core::thunk::{Evaluation, Level, Portion, Refuse, Thunk, View};
+use plimsoll_core::thunk::{Evaluation, Portion, Refuse, Thunk, View};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Abort, ThunkId, Versioned};
 
@@ -149,7 +149,7 @@ impl World {
         let id = TransactionId::from_u128(self.commits);
         let admitted = admit_call(&self.registry, id, &ThunkId::of::<T>(), &arguments(thunk).unwrap());
         let mut transaction = admitted.unwrap();
-        stamp(&mut transaction, Level::CURRENT);
+        stamp(&mut transaction);
         let timestamp = Timestamp::last_at(Hlc::from_unix_millis(self.now_ms));
         let effects = self.registry.evaluate(&transaction, timestamp, &self.rows).unwrap();
         for (key, value) in effects.writes {

@@ -15,7 +15,7 @@ use plimsoll_core::key::Key;
 use plimsoll_core::record::{Header, Kind, Submitted, stamp};
 use plimsoll_core::table::range_of;
 use plimsoll_core::thunk::job::MAINTENANCE_PREFIX;
-use plimsoll_core::thunk::{Level, Resolve, Restoring, Wrapped};
+use plimsoll_core::thunk::{Resolve, Restoring, Wrapped};
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction};
 use plimsoll_protocol::{Refusal, Reply};
@@ -201,7 +201,7 @@ impl Claiming {
         let request = self.due.pop_front()?;
         let call = self.calls.get_mut(&request).expect("a call that is due has not ended");
         let step = match call.tries_from.take() {
-            Some(oldest) => ClaimStep::DryRun(oldest, call.for_dry_run(cx.level())),
+            Some(oldest) => ClaimStep::DryRun(oldest, call.for_dry_run()),
             None => {
                 let may_chain = self.fetching.may_chain(&call.thunk, cx.root.last_step());
                 let contention = may_chain.then_some(&mut self.contention);
@@ -270,14 +270,14 @@ impl Claiming {
 }
 
 impl ClaimedCall {
-    fn for_dry_run(&mut self, level: Level) -> Transaction {
+    fn for_dry_run(&mut self) -> Transaction {
         self.was_tried = true;
         let mut tried = self.transaction.clone();
         // The snapshot may be older than that of the stages, so their guards could fail.
         if let Some(wrapped) = Header::of(&self.transaction).call.long().cloned() {
             let stages = None;
             tried.arguments = Wrapped { stages, ..wrapped }.encode();
-            stamp(&mut tried, level);
+            stamp(&mut tried);
         }
         tried.footprint = Footprint::new();
         tried

@@ -99,9 +99,9 @@ impl Builds {
         self.switch_at.map_or(Monotonic::NEVER, |_| self.look_at)
     }
 
-    /// Puts a transaction under the rules of the cluster's level, and names the build that runs it.
+    /// Puts a transaction under the rules of evaluation, and names the build that runs it.
     pub(crate) fn stamp(&self, cx: &Context, transaction: &mut Transaction) {
-        stamp(transaction, cx.level());
+        stamp(transaction);
         Marked::take(&mut transaction.footprint);
         let is_switch = build::is_switch(&transaction.thunk);
         let is_bound = is_switch || cx.active.is_some();

@@ -30,7 +30,6 @@ mod evaluation;
 pub mod expiry;
 mod footprint;
 mod formats;
-mod guarded;
 mod guards;
 pub mod ignored;
 mod invocation;
@@ -68,13 +67,14 @@ pub use crate::key::Direction;
 pub use crate::record::{Keys, Retry, Skipped, Stages, required};
 #[doc(hidden)]
 pub use crate::record::{Wrapped, is_submitted_by_nodes, unwrapped};
+pub use builtin::Refuse;
 pub use builtin::administer;
 pub(crate) use builtin::administer::needs_stamp;
 pub use formats::FormatError;
-pub use guarded::{Guarded, Refuse};
 pub use guards::{Guards, Seen};
 #[doc(hidden)]
 pub use job::Agenda;
+pub use legacy::Guarded;
 pub use level::Level;
 pub use operator::{Operator, OperatorError};
 pub use partitions::Partitions;

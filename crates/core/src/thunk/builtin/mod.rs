@@ -17,6 +17,7 @@ mod merge;
 mod operations;
 mod orders;
 mod plain;
+mod refuse;
 pub mod restore;
 mod write;
 
@@ -25,10 +26,11 @@ pub use merge::{Append, Increment, Merge};
 pub use operations::{Gave, Operation, Operations};
 pub use orders::{Collect, DeleteRange, DeleteRanges, Order, Restoring};
 pub use plain::{Delete, Get, Put};
+pub use refuse::Refuse;
 pub use write::{Entry, Expected, Intent, Write, Written};
 
 use super::level::Raise;
-use super::{Guarded, Registry, RegistryError, Resolve, RunFailed, legacy};
+use super::{Registry, RegistryError, Resolve, RunFailed, legacy};
 use crate::feed::{Advance, GroupAdvance};
 use crate::table::deletion::DeleteLater;
 use administer::Administer;
@@ -48,8 +50,7 @@ pub fn register_builtins(registry: &mut Registry) -> Result<(), RegistryError> {
         .add::<Increment>()?;
     registry.add::<Append>()?.add::<Merge>()?.add::<Operations>()?;
     registry.add::<Resolve>()?;
-    registry.add::<Guarded>()?;
-    legacy::register_raises(registry)?;
+    legacy::register(registry)?;
     registry.add::<Raise<7>>()?;
     registry.add::<DeleteLater>()?;
     registry.add::<DeleteRange>()?.add::<Restoring>()?.add::<RunFailed>()?;

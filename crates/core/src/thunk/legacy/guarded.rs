@@ -1,20 +1,19 @@
-//! The last stage of a staged transaction: a thunk, with guards over what the earlier stages saw.
+//! The last stage of a staged transaction at level 2: a thunk, with guards over what the earlier
+//! stages saw.
 //!
-//! This is the replicas' side of `docs/internals/protocol.md#staged-transactions`. The guards are
-//! checked at the transaction's timestamp. If nothing has changed of what the stages saw, all
-//! stages happened at that one timestamp. Otherwise the transaction is [stale](Abort::Stale) on
-//! every replica, and its caller runs the stages again. `client::staged` runs the stages. Tests:
-//! `tests/staged/`.
+//! The guards are checked at the transaction's timestamp. If anything has changed of what the stages
+//! saw, the transaction is [stale](Abort::Stale) on every replica. Later levels keep the guards in
+//! the wrapper. Tests: `tests/staged/model.rs`, `tests/open/old_records.rs`.
 
 use serde::{Deserialize, Serialize};
 
-use super::access::Access;
-use super::cost::{Effects, Metered};
-use super::invocation::Invocation;
-use super::{Evaluation, FootprintError, Guards, Registry, Reservations, Thunk, UnknownThunk, View};
 use crate::id::TransactionId;
 use crate::key::Value;
 use crate::record::Header;
+use crate::thunk::access::Access;
+use crate::thunk::cost::{Effects, Metered};
+use crate::thunk::invocation::Invocation;
+use crate::thunk::{Evaluation, FootprintError, Guards, Registry, Reservations, Thunk, UnknownThunk, View};
 use crate::time::Timestamp;
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId};
 
@@ -31,28 +30,6 @@ pub struct Guarded {
     holder: Option<TransactionId>,
     /// What the thunk was found to touch, in addition to what it declares.
     found: Footprint,
-}
-
-/// The end of a staged transaction whose stages refused. It writes nothing, and the guards apply to
-/// the refusal as they do to a success.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Refuse {
-    /// Why the stages refused.
-    pub reason: String,
-}
-
-impl Thunk for Refuse {
-    const NAME: &'static str = "plimsoll.refuse";
-    const VERSION: u32 = 1;
-    type Output = ();
-
-    fn footprint(&self) -> Footprint {
-        Footprint::new()
-    }
-
-    fn evaluate(&self, _: &mut Evaluation<'_>) -> Result<(), Abort> {
-        Err(Abort::Refused(self.reason.clone()))
-    }
 }
 
 impl Guarded {
@@ -101,7 +78,7 @@ impl Guarded {
 
     /// The footprint of the whole transaction: what the thunk may touch, what is guarded, and the
     /// reservations. It fails like [`Registry::footprint`].
-    pub(super) fn whole_footprint(&self, registry: &Registry) -> Result<Footprint, FootprintError> {
+    pub(in crate::thunk) fn whole_footprint(&self, registry: &Registry) -> Result<Footprint, FootprintError> {
         let footprint = self.guards.added_to(self.inner_footprint(registry)?);
         Ok(match self.holder {
             Some(_) => footprint.write(Reservations::key()),
@@ -115,7 +92,7 @@ impl Guarded {
 
     /// Evaluates the record that holds this at `now` over `view`. If the guarded thunk is not
     /// registered, it returns an error, and nothing is known of the outcome.
-    pub(super) fn evaluate_in(
+    pub(in crate::thunk) fn evaluate_in(
         &self,
         registry: &Registry,
         header: &Header<'_>,

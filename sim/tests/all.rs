@@ -28,6 +28,7 @@ mod outages;
 mod pages;
 mod partitions;
 mod planted;
+mod rare;
 mod reads;
 mod regions;
 mod shortages;

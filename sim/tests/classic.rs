@@ -23,27 +23,32 @@ const CANCELLED: &str = "cancelled by its client";
 /// Runs a classic with as many seeds as `CLASSIC_SEEDS` says, or one. Each run must pass every check
 /// and `assert_came_about`.
 fn classic(name: &str, assert_came_about: fn(&Finished)) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("scenarios/classic/{name}.toml"));
-    let scenario = Scenario::load(&path, &[]).unwrap_or_else(|error| panic!("{error}"));
     let seeds = std::env::var("CLASSIC_SEEDS").map_or(1, |text| text.parse().expect("a number of seeds"));
     for seed in 1..=seeds {
-        let finished = crate::simulate(&scenario, seed);
-        let report = &finished.report;
-        assert_eq!(
-            report.judgement(),
-            Judgement::Pass,
-            "{name} with seed {seed}: {:?}\n{:?}\n{:?}",
-            report.checks,
-            report.violations,
-            report.undecided
-        );
-        assert!(report.checks.contains_key("invariants"), "{:?}", report.checks);
-        assert!(
-            report.transactions.committed > 100,
-            "{name} with seed {seed}: {report:?}"
-        );
-        assert_came_about(&finished);
+        assert_came_about(&passed(name, seed));
     }
+}
+
+/// Runs a seed of a classic, which must pass every check.
+fn passed(name: &str, seed: u64) -> Finished {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("scenarios/classic/{name}.toml"));
+    let scenario = Scenario::load(&path, &[]).unwrap_or_else(|error| panic!("{error}"));
+    let finished = crate::simulate(&scenario, seed);
+    let report = &finished.report;
+    assert_eq!(
+        report.judgement(),
+        Judgement::Pass,
+        "{name} with seed {seed}: {:?}\n{:?}\n{:?}",
+        report.checks,
+        report.violations,
+        report.undecided
+    );
+    assert!(report.checks.contains_key("invariants"), "{:?}", report.checks);
+    assert!(
+        report.transactions.committed > 100,
+        "{name} with seed {seed}: {report:?}"
+    );
+    finished
 }
 
 /// How often a kind of fault happened.
@@ -392,15 +397,14 @@ fn t2_old_message_after_a_restart() {
 
 #[test]
 fn t3_two_proposers_race() {
-    classic("t3-two-proposers-race", |run| {
-        let crash = &run.crashes[0];
-        assert!(
-            !crash.holders.is_empty() && crash.holders.iter().all(|disks| *disks == 2),
-            "{crash:?}"
-        );
-        assert!(times(run, "restart") == 2 && run.epoch_changes > 0);
-        assert!(run.contested_epochs > 0, "one node alone tried to end the epoch");
-    });
+    // The crash must meet a record in flight, which not every seed has.
+    let comes_about = |seed| {
+        let run = passed("t3-two-proposers-race", seed);
+        assert!(times(&run, "restart") == 2 && run.epoch_changes > 0);
+        let holders = &run.crashes[0].holders;
+        !holders.is_empty() && holders.iter().all(|disks| *disks == 2) && run.contested_epochs > 0
+    };
+    assert!((1..20).any(comes_about));
 }
 
 #[test]

@@ -27,18 +27,6 @@ pub(crate) fn finished(name: &str, settings: &str, seed: u64) -> Finished {
     simulate(&load(name, &format!("features.drawn=false {settings}")).unwrap(), seed)
 }
 
-/// Runs a seed of `groups-swarm` that once failed.
-pub(crate) fn assert_pinned_seed_passes(settings: &str, seed: u64) {
-    let report = finished("groups-swarm", settings, seed).report;
-    assert_eq!(
-        report.judgement(),
-        Judgement::Pass,
-        "{:?} {:?}",
-        report.violations,
-        report.undecided
-    );
-}
-
 pub(crate) fn passed(name: &str, settings: &str) -> Finished {
     let run = finished(name, settings, 1);
     assert_eq!(
@@ -118,33 +106,6 @@ fn a_member_whose_contributions_are_deleted_takes_a_snapshot() {
         "{:?}",
         run.messages
     );
-}
-
-#[test]
-fn an_epoch_whose_records_were_dropped_for_room_may_be_forgotten_later() {
-    assert_pinned_seed_passes("", 4766);
-}
-
-#[test]
-fn a_commit_is_reported_although_the_release_of_its_reservation_gets_no_answer() {
-    assert_pinned_seed_passes("", 156);
-}
-
-/// Two of the group's three members catch up from a fourth, which deletes its replica meanwhile.
-#[test]
-fn members_turn_to_another_log_when_the_group_moves_away_from_their_source() {
-    assert_pinned_seed_passes("", 160);
-}
-
-#[test]
-fn a_member_asks_no_front_for_a_snapshot_of_a_group_that_the_front_does_not_hold() {
-    assert_pinned_seed_passes("workload.retry_wait_ms=20", 189);
-}
-
-#[test]
-#[ignore = "a seed of the long tier"]
-fn staged_transactions_may_take_longer_than_their_first_reservations() {
-    assert_pinned_seed_passes("", 12_910);
 }
 
 #[test]

@@ -4,7 +4,7 @@
 
 use plimsoll_sim::internal::report::Judgement;
 
-use crate::groups::{assert_pinned_seed_passes, finished, passed};
+use crate::groups::{finished, passed};
 
 /// The slow move with less data, and with a link that stays slow.
 const BRIEF: &str = "world.load_s=100 world.drain_s=20 faults.change=[{at_s=40,node=2,joins=4,leaves=1}] \
@@ -44,10 +44,4 @@ fn a_replica_that_is_deleted_early_is_caught() {
         violations.iter().any(|found| found.violation.message.contains("I-39")),
         "{violations:?}"
     );
-}
-
-/// The worker answers what it misses only after the replica has been given up.
-#[test]
-fn a_group_that_returns_to_a_slow_node_asks_for_its_contributions_again() {
-    assert_pinned_seed_passes("", 278);
 }

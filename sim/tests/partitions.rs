@@ -192,21 +192,26 @@ fn tenants_keep_their_books_in_the_swarms() {
 }
 
 #[test]
-fn a_distant_replica_catches_up_from_a_log_that_ends_early() {
-    assert!(tenants("groups-swarm").seeds([581]).run().faults["cut-one-way"] > 0);
-}
-
-#[test]
 #[ignore = "for the long tier"]
 fn a_moved_replica_passes_void_calls_without_a_snapshot() {
-    assert!(sweep("deploy-groups-swarm", 1_591..1_592).faults["switch"] > 1);
+    let has_both = |seed| {
+        let mut has_moved = false;
+        let has_voided = crate::rare::logs("voiding transactions", || {
+            has_moved = sweep("deploy-groups-swarm", seed..seed + 1).faults.contains_key("move");
+        });
+        has_moved && has_voided
+    };
+    assert!((1_591..1_691).any(has_both));
 }
 
 #[test]
 #[ignore = "for the long tier"]
 fn builds_take_turns_while_a_replica_moves_and_links_are_slow() {
-    let faults = sweep("deploy-groups-swarm", 1_517..1_518).faults;
-    assert!(faults["switch"] > 1 && faults["move"] > 0, "{faults:?}");
+    let has_all = |seed| {
+        let faults = sweep("deploy-groups-swarm", seed..seed + 1).faults;
+        faults.get("switch") > Some(&1) && faults.contains_key("move") && faults.contains_key("slow-link")
+    };
+    assert!((1_517..1_591).any(has_all));
 }
 
 #[test]

@@ -187,7 +187,6 @@ impl GroupState {
             return;
         }
         let flushed = self.flushed().min(self.evaluated());
-        let epochs_before = self.epochs.ended.len();
         while excess > 0
             && let Some(period) = self.epochs.ended.pop_front_if(|period| period.is_through(flushed))
         {
@@ -196,11 +195,7 @@ impl GroupState {
         for period in self.epochs.ended.iter_mut().chain([&mut self.epochs.period]) {
             excess = excess.saturating_sub(period.drop_oldest(excess, flushed));
         }
-        let freed = before - self.epochs.records_bytes_kept();
-        self.counters.bytes_dropped_for_room += freed as u64;
-        if freed == 0 && self.epochs.ended.len() < epochs_before {
-            tracing::debug!(node = %self.config.id, "forgetting an epoch for room has freed nothing");
-        }
+        self.counters.bytes_dropped_for_room += (before - self.epochs.records_bytes_kept()) as u64;
     }
 
     /// Records above this bound are kept, even if every member has flushed them.

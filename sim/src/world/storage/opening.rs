@@ -60,7 +60,7 @@ impl Storage {
     /// reported durable. The journal takes over the `inherited` results.
     pub(in crate::world) fn open(&mut self, inherited: Results) -> Result<Found, Trouble> {
         if self.are_versions_lost {
-            tracing::debug!("the start after a repair has failed, and is tried again");
+            tracing::debug!("a start has failed after the versions were lost; trying again");
         }
         let disk = patient(self.disk.clone(), self.pauses.clone());
         self.open_identity(&*disk)?;

@@ -308,7 +308,6 @@ impl Course {
         }
         if self.turn_ends.take().is_some_and(|ends| ends <= settlement.record.hlc) {
             // Transactions that all outlast their turns would yield to each other again and again.
-            tracing::debug!("a staged transaction has outlasted its reservation");
             self.lengthen_reservation();
         }
         self.mode = if self.staging.reserve_after.is_some_and(|stale| self.runs >= stale) {

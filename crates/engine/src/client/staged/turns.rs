@@ -77,6 +77,7 @@ impl Course {
     }
 
     pub(super) fn lengthen_reservation(&mut self) {
+        tracing::debug!("a reservation was too short; the next one lasts longer");
         self.staging.reservation = self.staging.reservation.saturating_mul(2).min(RESERVATION_MAX);
     }
 

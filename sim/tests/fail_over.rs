@@ -26,10 +26,10 @@ const FEW: [&str; 2] = [
     "workload.arrivals={closed={think_ms=5}}",
 ];
 
-/// Lets each node of three die in turn after three seconds, and stand still for two.
-fn each_of_three_fails(name: &str) {
-    let short = [&FEW[..], &["world.warm_up_s=2", "world.load_s=6"]].concat();
-    for (node, region) in [(1, "a"), (2, "b"), (3, "c")] {
+/// Lets each of these nodes die in turn after three seconds, and stand still for two.
+fn each_fails(name: &str, nodes: &[(u32, &str)], more: &[&str]) {
+    let short = [&FEW[..], &["world.warm_up_s=2", "world.load_s=6"], more].concat();
+    for (node, region) in nodes {
         let harmed = format!("expect.gap.harmed=[{region:?}]");
         let dies = format!("faults.crash=[{{place={node},at_s=3}}]");
         let stops = format!("faults.pause=[{{place={node},at_s=3,for_s=2}}]");
@@ -41,12 +41,14 @@ fn each_of_three_fails(name: &str) {
 #[test]
 #[ignore = "for the long tier"]
 fn in_a_data_centre_clients_wait_for_a_tenth_of_a_second() {
-    each_of_three_fails("fail-over-lan");
+    each_fails("fail-over-lan", &[(1, "a"), (2, "b"), (3, "c")], &[]);
 }
 
 #[test]
 fn over_regions_clients_wait_for_less_than_half_a_second() {
-    each_of_three_fails("fail-over-wan");
+    each_fails("fail-over-wan", &[(2, "b"), (3, "c")], &[]);
+    // The first node is the nearest one of both others, which then commit over the longest link.
+    each_fails("fail-over-wan", &[(1, "a")], &["expect.gap.max_ms=450"]);
 }
 
 #[test]

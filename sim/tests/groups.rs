@@ -48,16 +48,13 @@ fn a_transaction_that_waits_for_its_turn_leaves_a_node_that_is_cut_off() {
 
 #[test]
 fn commits_over_one_group_and_two_are_near_their_bounds() {
-    let spans = passed("groups-three-regions", "world.load_s=2 world.warm_up_s=1")
-        .report
-        .spans;
-    assert_eq!(spans.len(), 6);
-    assert!(
-        spans
-            .iter()
-            .all(|span| (1.0..=1.1).contains(&(span.p50_ms / span.bound_ms))),
-        "{spans:#?}"
-    );
+    let report = passed("groups-three-regions", "world.load_s=2 world.warm_up_s=1").report;
+    assert_eq!(report.spans.len(), 6);
+    for span in &report.spans {
+        // With leads, a commit may beat its bound, but not the round trip to the nearest majority.
+        let limit_ms = report.limit_ms[&span.region];
+        assert!((limit_ms..=1.1 * limit_ms).contains(&span.p50_ms), "{span:?}");
+    }
     let spans = passed("groups-lan", "world.load_s=0.3 world.warm_up_s=0.1")
         .report
         .spans;

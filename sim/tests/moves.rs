@@ -6,8 +6,10 @@ use plimsoll_sim::internal::report::Judgement;
 
 use crate::groups::{finished, passed};
 
-/// The slow move with less data, and with a link that stays slow.
-const BRIEF: &str = "world.load_s=100 world.drain_s=20 faults.change=[{at_s=40,node=2,joins=4,leaves=1}] \
+/// The slow move with less data, and with a link that stays slow. The drain is too short for a
+/// transfer that succeeds only once the load has ended.
+const BRIEF: &str = "world.load_s=100 world.drain_s=6 workload.deadline_ms=6000 \
+                     faults.change=[{at_s=40,node=2,joins=4,leaves=1}] \
                      faults.link=[{from=4,to='a',both=true,from_s=40,delay_ms=900}]";
 
 #[test]

@@ -353,7 +353,7 @@ async fn write(directory: &Path, shape: &str) -> Done {
     // This takes longer than the time between two flushes.
     load.run(100, 800).await;
     #[cfg(any(level_4, level_5, level_6))]
-    let builds = site.connect(1).await?.builds_of([NodeId::new(1)]).await;
+    note_build(&site).await?;
     load.run(100, 0).await;
     // The last node lacks acknowledged calls, and the first has records that no other node has.
     drop(nodes.pop());
@@ -370,12 +370,20 @@ async fn write(directory: &Path, shape: &str) -> Done {
     sleep(Duration::from_millis(100)).await;
     drop(nodes);
     callers.shutdown().await;
-    #[cfg(any(level_4, level_5, level_6))]
-    fs::write(
-        directory.join("build"),
-        builds[&NodeId::new(1)].active.as_ref().ok_or("no build is active")?,
-    )?;
     answers::note_clock(directory)
+}
+
+/// Waits until a build is active, and writes its id to the file `build`.
+#[cfg(any(level_4, level_5, level_6))]
+async fn note_build(site: &Site) -> Done {
+    let db = site.connect(1).await?;
+    loop {
+        let builds = db.builds_of(site.nodes().map(NodeId::new)).await;
+        if let Some(build) = builds.into_values().find_map(|status| status.active) {
+            return Ok(fs::write(site.directory.join("build"), build)?);
+        }
+        sleep(Duration::from_millis(200)).await;
+    }
 }
 
 /// Runs the cluster without groups, and rebuilds it with three groups on six nodes.

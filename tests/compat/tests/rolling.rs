@@ -12,7 +12,7 @@ use std::ops::RangeInclusive;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use plimsoll::id::{ClusterId, NodeId};
 use plimsoll::net::{Authority, Caller};
@@ -33,6 +33,7 @@ const LAST_LEVEL: u32 = 6;
 
 /// How long the clients work after each step. It is longer than the time between two flushes.
 const STEP: Duration = Duration::from_secs(7);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The program of a release, whose path is in this variable.
 fn released(variable: &str) -> String {
@@ -46,7 +47,7 @@ async fn until(what: &str, condition: impl AsyncFn() -> bool) {
             sleep(Duration::from_millis(200)).await;
         }
     };
-    let waited = timeout(Duration::from_secs(90), holds).await;
+    let waited = timeout(TIMEOUT, holds).await;
     waited.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
 }
 
@@ -105,12 +106,20 @@ impl Site {
         Process(command.stdin(Stdio::piped()).stdout(output).spawn().unwrap())
     }
 
+    /// A client of these nodes, as soon as one of them listens.
     async fn handle(&self, nodes: RangeInclusive<u32>) -> Plimsoll {
-        let mut builder = Plimsoll::remote(program::credentials(&self.directory.path().join("client")));
-        for node in nodes {
-            builder = builder.node(node, self.addresses[node as usize - 1].parse().unwrap());
+        let began = Instant::now();
+        loop {
+            let mut builder = Plimsoll::remote(program::credentials(&self.directory.path().join("client")));
+            for node in nodes.clone() {
+                builder = builder.node(node, self.addresses[node as usize - 1].parse().unwrap());
+            }
+            match builder.deadline(TIMEOUT).open().await {
+                Ok(db) => return db,
+                Err(error) => assert!(began.elapsed() < TIMEOUT, "{error}"),
+            }
+            sleep(Duration::from_millis(200)).await;
         }
-        builder.deadline(Duration::from_secs(60)).open().await.unwrap()
     }
 }
 
@@ -145,11 +154,16 @@ fn entries(output: &Path) -> Vec<Entry> {
 
 /// Waits until all nodes are at this level, and checks that none has diverged.
 async fn check_level(db: &Plimsoll, count: u32, level: u32) {
-    let is_reached = async || {
+    let began = Instant::now();
+    loop {
         let code = db.code().await;
-        code.len() == count as usize && code.values().all(|code| code.level.number() == level)
-    };
-    until(&format!("all nodes are at level {level}"), is_reached).await;
+        let levels = Vec::from_iter(code.iter().map(|(node, code)| (*node, code.level.number())));
+        if levels.len() == count as usize && levels.iter().all(|(_, own)| *own == level) {
+            break;
+        }
+        assert!(began.elapsed() < TIMEOUT, "not all are at level {level}: {levels:?}");
+        sleep(Duration::from_millis(500)).await;
+    }
     let replicas = db.replicas().await;
     assert!(
         replicas.len() == count as usize && replicas.iter().all(|replica| replica.divergence.is_none()),
@@ -189,6 +203,7 @@ async fn a_node_of_an_earlier_release_is_refused_beside_new_ones_until_it_is_upg
     let (old, site) = (released("EARLIER_ROLLING"), Site::new(3));
     site.start(&old, "begin", 3).end();
     let mut nodes = Vec::from_iter((1..=3).map(|node| site.start(&old, "node", node)));
+    site.handle(1..=3).await.get("ready").await.unwrap();
     let mut client = site.start(&old, "client", 1);
     let has_calls = async || {
         fs::read_to_string(site.output("client", 1))

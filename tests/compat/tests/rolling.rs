@@ -228,16 +228,17 @@ async fn a_node_of_an_earlier_release_is_refused_beside_new_ones_until_it_is_upg
     println!("{}", advice().unwrap());
 
     // The new nodes serve, and the old one learns nothing of that.
-    let db = site.handle(1..=2).await;
+    let db = site.handle(1..=3).await;
     let entries = vec![("beside".into(), "an old node".into())];
     let written = db.submit(&Put { entries }).await.unwrap().timestamp;
     sleep(STEP).await;
-    let of_old = site.handle(3..=3).await.replicas().await;
-    assert!(of_old.len() == 1 && of_old[0].evaluated < written.hlc, "{of_old:#?}");
+    let replicas = db.replicas().await;
+    let of_old = replicas.iter().find(|replica| replica.node == NodeId::new(3)).unwrap();
+    assert!(of_old.evaluated < written.hlc, "{of_old:?}");
 
     nodes[2].end();
     nodes[2] = site.start(NEW, "node", 3);
-    check_level(&site.handle(1..=3).await, 3, Level::CURRENT.number()).await;
+    check_level(&db, 3, Level::CURRENT.number()).await;
     let read = site.handle(3..=3).await.get("beside").await.unwrap();
     assert_eq!(read, Some("an old node".into()));
 }

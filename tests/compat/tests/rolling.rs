@@ -254,8 +254,10 @@ async fn upgrade(begin: &str, count: u32) {
     sleep(STEP).await;
     check_level(&db, count, LAST_LEVEL).await;
 
+    // Zone by zone, since calls stop while neither build has a member in every group.
+    let order = [1, 4, 2, 5, 3].into_iter().filter(|node| *node < count);
+    let mut steps = Vec::from_iter(order.map(|node| (node, NEW, node % 2 == 0)));
     // Node 1 is killed with the new release, and goes back once.
-    let mut steps = Vec::from_iter((1..count).map(|node| (node, NEW, node % 2 == 0)));
     steps.extend([(1, &*old, true), (1, NEW, false)]);
     let switch = steps.len();
     steps.extend([(count, NEW, false), (2, NEW, true)]);

@@ -27,11 +27,10 @@ use std::time::{Duration, Instant};
 
 use plimsoll::Plimsoll;
 use plimsoll::id::{ClusterId, NodeId};
+use plimsoll::internal::{ClientConnection, Endpoint};
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::limits::FOOTPRINT_KEYS_MAX;
-use plimsoll::net::{
-    Address, Authority, Bounds, Caller, ClientConnection, Credentials, CredentialsFiles, Endpoint, Issued,
-};
+use plimsoll::net::{Address, Authority, Bounds, Caller, Credentials, CredentialsFiles, Issued};
 use plimsoll::query::{Query, ReadMode, Scan};
 use plimsoll::thunk::{Merge, Operator, Put};
 use plimsoll_core::codec;

@@ -128,11 +128,11 @@
 
 mod blocking;
 pub mod guide;
+#[doc(hidden)]
+pub mod internal;
 pub mod net;
 pub mod prelude;
 pub mod runtime;
-#[doc(hidden)]
-pub mod text;
 
 pub use plimsoll_core::codec::{decode_value, encode_value};
 pub use plimsoll_core::limits;
@@ -143,18 +143,29 @@ pub use plimsoll_protocol::{Change, Refusal};
 pub use runtime::Plimsoll;
 
 /// Effects outside the database, such as a payment or a mail, that follow a commit.
+///
+/// An [`Action`](action::Action) is an async function that a thunk enqueues. A worker runs it at
+/// least once under a stable key, and its result is committed once. [`guide::actions`] has an
+/// example.
 pub mod action {
-    #[cfg(feature = "macros")]
     pub use plimsoll_core::action::action;
     pub use plimsoll_core::action::{ACTIONS, Action, ActionError, ActionId, Failed, Pending, Run};
+    pub use plimsoll_core::codec::fields::FieldSlot;
+    pub use plimsoll_core::codec::fields::element;
+    pub use plimsoll_core::codec::fields::read_fields;
+    #[cfg(feature = "macros")]
+    pub use plimsoll_core::thunk::schema::probe::Probed;
 }
 
-/// Partitioned data: which group owns a key, which nodes hold a group, and what groups tell each
+/// Sharding: which group of nodes owns a key.
+///
+/// A program needs [`Rule`](groups::Rule) at most, to place a table or a range. [`guide::groups`]
+/// says when groups are worth their cost.
 pub mod groups {
     pub use plimsoll_core::groups::{GroupMap, GroupsError, Rule};
 }
 
-/// Names of things: nodes, epochs, clusters, transactions and client requests.
+/// The ids of nodes, groups, clusters and transactions.
 pub mod id {
     pub use plimsoll_core::id::{
         ClusterId, Epoch, GenesisId, GroupId, NoTransactionId, NodeId, StorageId, TransactionId,
@@ -162,6 +173,9 @@ pub mod id {
 }
 
 /// Keys, values and ranges of keys.
+///
+/// A key is a byte string, ordered as bytes, and a value is a byte string. Typed tables encode over
+/// these. Clones of a key or a value share its bytes, unless they are few.
 pub mod key {
     pub use plimsoll_core::key::{Direction, Key, KeyRange, SYSTEM_PREFIX, Value};
 }
@@ -177,20 +191,65 @@ pub mod role {
 }
 
 /// Transactions that run at a later time.
+///
+/// A thunk adds a job with [`schedule`](crate::thunk::Evaluation::schedule) or
+/// [`schedule_every`](crate::thunk::Evaluation::schedule_every), and removes one with
+/// [`cancel`](crate::thunk::Evaluation::cancel). The tables here show the jobs that wait and those
+/// that have failed. Read and watch them like any other, but change jobs only through those
+/// methods. [`guide::scheduling`] has examples.
 pub mod schedule {
     pub use plimsoll_core::schedule::{FAILURES, Failure, JOBS, Job, JobId};
 }
 
 /// Typed tables over raw keys.
+///
+/// A [`Table`](table::Table) is a constant with a name, a type of keys and a type of values. It
+/// converts typed keys into [keys](key::Key) with the same order, so that a range of a table is a
+/// range of keys, and it stores typed values with the names of their fields. It holds no data, and
+/// the database knows it only if it is registered: see [`catalog`](table::catalog).
+/// [`guide::tables`] teaches them.
+///
+/// The key of a row is the table's name, the byte `00`, and the
+/// [encoding of its key](trait@table::TableKey#encodings). A program can use raw keys beside
+/// tables, as long as they do not begin with a table's name and `00`.
 pub mod table {
     pub use plimsoll_core::table::{
         ComponentOf, Cursor, Definition, Feed, FeedMark, Index, IndexEntries, IndexedTable, Indexes, Indexing,
         InvalidCursor, InvalidFeedMark, KeyError, Migration, Number, Page, PrefixOf, Row, RowError, Table, TableKey,
-        Taken, catalog,
+        Taken,
     };
+
+    /// What the database knows of its registered tables. It is stored and replicated as rows of
+    /// [`TABLES`](catalog::TABLES), which programs may read and watch.
+    pub mod catalog {
+        pub use plimsoll_core::table::catalog::{IndexState, MigrationState, TABLES, TableState, job_of};
+    }
+}
+
+/// Text from callers that is shown on a terminal.
+pub mod text {
+    pub use crate::internal::text::escaped;
 }
 
 /// Thunks: transactions as deterministic functions.
+///
+/// A program marks a function with `#[thunk]`, which implements [`Thunk`](thunk::Thunk) for its
+/// arguments. It registers that type in a [`Registry`](thunk::Registry), and submits values of it.
+/// Every replica evaluates a thunk at the transaction's timestamp, through an
+/// [`Evaluation`](thunk::Evaluation). A thunk may touch any key, unless it declares a footprint.
+/// [`guide::transactions`] teaches them.
+///
+/// Evaluation must be deterministic. It may depend on the arguments, on what the thunk reads, and
+/// on what the evaluation offers ([`now`](thunk::Evaluation::now),
+/// [`rng`](thunk::Evaluation::rng)). It may depend on nothing else: no clock, no other randomness,
+/// no order of a hash map. It must not depend on the wording of an [`Abort`](transaction::Abort)
+/// either, because nodes of different builds may word a panic or a decoding error differently.
+/// Floating-point functions such as `exp`, `sin` and `powf` differ between processors, so take them
+/// from the `libm` crate instead of the standard library.
+///
+/// Replicas compare digests of what they evaluated, and a replica whose digest differs stops
+/// serving. [`Registry::evaluate_twice`](thunk::Registry::evaluate_twice) finds such thunks
+/// earlier. Embedded databases use it in debug builds.
 pub mod thunk {
     #[cfg(feature = "arrow")]
     pub use plimsoll_core::thunk::arrow;
@@ -202,12 +261,12 @@ pub mod thunk {
     };
 }
 
-/// Time: hybrid timestamps, the clock that issues them, and the two clocks that every step gets.
+/// The timestamps of transactions, and the bounds of snapshots.
 pub mod time {
     pub use plimsoll_core::time::{Hlc, NoBound, NoTimestamp, Timestamp, WallTime};
 }
 
-/// A transaction as it is stored and sent, and its outcome.
+/// The footprint of a transaction, and its outcome.
 pub mod transaction {
     pub use plimsoll_core::transaction::{Abort, Footprint, Outcome, ThunkId, Versioned};
 }
@@ -216,8 +275,8 @@ pub mod transaction {
 #[cfg(feature = "macros")]
 #[doc(hidden)]
 pub mod macros {
-    pub use plimsoll_engine::internal::fields::{FieldSlot, element, read_fields};
-    pub use plimsoll_engine::internal::schema::Probed;
+    pub use plimsoll_core::codec::fields::{FieldSlot, element, read_fields};
+    pub use plimsoll_core::thunk::schema::probe::Probed;
     pub use serde::{self, Deserialize, Serialize};
 
     use crate::transaction::Abort;
@@ -259,7 +318,7 @@ pub mod macros {
 
     impl<T, E: serde::de::DeserializeOwned> Refuses for Returns<Result<T, E>> {
         fn refusal_type(self) -> Option<Probed> {
-            Some(plimsoll_engine::internal::schema::probed::<E>())
+            Some(plimsoll_core::thunk::schema::probe::probed::<E>())
         }
     }
 }

@@ -22,9 +22,9 @@ use plimsoll::runtime::{ChangeMembersError, SubmitError};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Abort;
 use plimsoll::{Change, Refusal};
+use plimsoll_core::thunk::administer::Administer;
 use plimsoll_core::thunk::{Delete, Evaluation, Put, Reserve, Restoring, Thunk};
-use plimsoll_engine::internal::Administer;
-use plimsoll_engine::internal::restores::IMPORTING;
+use plimsoll_engine::engine::restores::IMPORTING;
 use tokio::time::{sleep, timeout};
 
 const PAGE: &str = include_str!("../docs/operate/security.md");

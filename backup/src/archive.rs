@@ -12,8 +12,8 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutResult, parse_url_opts};
 use plimsoll_core::codec::{self, Decode, Encode, Kind};
-use plimsoll_engine::internal::is_stray_file;
 use plimsoll_store::disk::FolderDisk;
+use plimsoll_store::disk::stray::is_stray_file;
 use tokio::time::{Instant, sleep};
 use url::Url;
 

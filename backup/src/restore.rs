@@ -9,8 +9,8 @@ use plimsoll::key::{Key, Value};
 use plimsoll::runtime::Plimsoll;
 use plimsoll::time::Hlc;
 use plimsoll_core::codec::DecodeError;
+use plimsoll_core::table::own::OwnTable;
 use plimsoll_engine::executor::KeyChange;
-use plimsoll_engine::internal::OwnTable;
 
 use crate::archive::Archive;
 use crate::coverage::{Base, Entries, bytes_of, name_of_changes, name_of_index, name_of_part};

@@ -6,10 +6,10 @@ use plimsoll::id::{GroupId, TransactionId};
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::runtime::{Plimsoll, SubmitError};
 use plimsoll::transaction::Abort;
+use plimsoll_core::thunk::administer::Administer;
+use plimsoll_core::thunk::restore::{Erase, FENCED};
 use plimsoll_core::thunk::{Restoring, Thunk};
-use plimsoll_engine::internal::groups::id_at_home;
-use plimsoll_engine::internal::restores::IMPORTING;
-use plimsoll_engine::internal::{Administer, Erase, FENCED};
+use plimsoll_engine::engine::restores::IMPORTING;
 use tokio::time::sleep;
 
 use crate::error::BackupError;
@@ -53,7 +53,7 @@ impl Target {
     fn id_beside(&self, rows: &[(Key, Option<Value>)]) -> TransactionId {
         let id = self.database.next_id();
         match self.database.layout().zip(rows.first()) {
-            Some((layout, (key, _))) => id_at_home(layout, id, layout.map().owner(key)),
+            Some((layout, (key, _))) => layout.id_at_home(id, layout.map().owner(key)),
             None => id,
         }
     }

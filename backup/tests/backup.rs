@@ -25,8 +25,9 @@ use plimsoll::runtime::{SubmitError, Watch, WatchError};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Abort;
 use plimsoll_backup::{Archive, Backup, BackupError, Keep};
+use plimsoll_core::thunk::administer::Administer;
+use plimsoll_core::thunk::restore::{Erase, FENCED};
 use plimsoll_core::thunk::{Delete, Increment, Put, Resolution, Restoring};
-use plimsoll_engine::internal::{Administer, Erase, FENCED};
 use tokio::time::{sleep, timeout};
 
 const KEYS: u64 = 300;

@@ -345,6 +345,8 @@ async fn the_end_of_a_transaction_is_told_and_doubt_is_ended() {
 #[tokio::test(flavor = "multi_thread")]
 async fn how_the_node_stands_and_who_the_members_are() {
     let cluster = one_node().await;
+    // A node listens before it has caught up with the time.
+    cluster.asked(&[1], &["put", "ready", "yes"]).await;
     let status = json(&cluster, &["status"]).await;
     let node = &status["nodes"][0];
     assert_eq!(

@@ -12,7 +12,7 @@ use crate::support::{Cluster, PATIENCE, plimsoll, refused, succeeded};
 fn the_version_names_release_commit_and_level() {
     let version = succeeded(&plimsoll(&["--version"]));
     assert!(
-        version.starts_with("plimsoll 0.5.0 (commit ") && version.ends_with(", level 7)\n"),
+        version.starts_with("plimsoll 0.6.0 (commit ") && version.ends_with(", level 7)\n"),
         "{version}"
     );
 }
@@ -40,7 +40,7 @@ async fn nodes_with_empty_directories_begin_a_cluster_of_the_members_that_they_a
     );
     let status: Value = serde_json::from_slice(&cluster.ask(&[1], &["status", "--json"]).await.stdout).unwrap();
     let code = &status["nodes"][0]["code"];
-    assert!(code["release"] == "0.5.0" && code["level"] == 7, "{status}");
+    assert!(code["release"] == "0.6.0" && code["level"] == 7, "{status}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

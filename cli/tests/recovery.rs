@@ -223,7 +223,8 @@ async fn a_node_whose_disk_hangs_or_whose_restore_is_unfinished_is_not_ready() {
     cluster.environment = vec![("LD_PRELOAD", library), ("NEMESIS_DISK", slow.clone())];
     cluster.start_with(3, &NODES, HTTP, "serves at").await;
     until("it is ready", async || says(&cluster, 3, "readyz", 200, "sound").await).await;
-    let marking = |value| plimsoll_engine::internal::Administer::Load(vec![("plimsoll.restoring".into(), value)]);
+    let marking =
+        |value| plimsoll_core::thunk::administer::Administer::Load(vec![("plimsoll.restoring".into(), value)]);
     let restorer = cluster.handle(&[3]).await;
     restorer.submit(&marking(Some("1".into()))).await.unwrap();
     until("it is half restored", async || {

@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use plimsoll::role::{Client, Role};
-use plimsoll_engine::internal::groups::steers_ids;
+use plimsoll_core::groups::steering::steers_ids;
 
 use crate::caller::Caller;
 use crate::origin::{Origins, is_loopback, is_loopback_page};

@@ -9,7 +9,11 @@ use plimsoll::query::{Query, Scan};
 use plimsoll::runtime::{ReadError, Snapshot};
 use plimsoll::schedule::JobId;
 use plimsoll::time::Hlc;
-use plimsoll_engine::internal::actions::{self, Tally};
+use plimsoll_core::thunk::action_queue::{
+    add_count, counted_range, due_entry, due_range, failing_entry, failing_range, failing_range_of, job_id,
+    leased_entry, leased_range,
+};
+use plimsoll_core::thunk::action_tally::{Tally, add_tally, tally_range};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -80,16 +84,16 @@ pub(crate) async fn read(snapshot: &Snapshot) -> Result<ByName, ReadError> {
 }
 
 async fn read_totals(snapshot: &Snapshot) -> Result<ByName, ReadError> {
-    let mut query = Query::scan(Scan::forward(actions::counted_range(), usize::MAX));
-    query.ranges.push(Scan::forward(actions::tally_range(), usize::MAX));
+    let mut query = Query::scan(Scan::forward(counted_range(), usize::MAX));
+    query.ranges.push(Scan::forward(tally_range(), usize::MAX));
     let mut ranges = snapshot.read(query).await?.ranges.into_iter();
     let mut counts = BTreeMap::new();
     for (key, found) in ranges.next().unwrap_or_default() {
-        actions::add_count(&mut counts, &key, &found.value);
+        add_count(&mut counts, &key, &found.value);
     }
     let mut tallies = BTreeMap::new();
     for (key, found) in ranges.next().unwrap_or_default() {
-        actions::add_tally(&mut tallies, &key, &found.value);
+        add_tally(&mut tallies, &key, &found.value);
     }
     let mut all = ByName::new();
     for (name, count) in counts {
@@ -103,21 +107,21 @@ async fn read_totals(snapshot: &Snapshot) -> Result<ByName, ReadError> {
 
 /// A name may have nothing but failures, as after a restore, so this finds the names by itself.
 async fn add_failed(all: &mut ByName, snapshot: &Snapshot) -> Result<(), ReadError> {
-    let failing = actions::failing_range();
+    let failing = failing_range();
     let mut rest = failing.clone();
     loop {
         let page = snapshot.read(Query::scan(Scan::forward(rest, FAILED_MAX))).await?;
         let page = page.ranges.into_iter().next().unwrap_or_default();
         let mut last = None;
-        for (name, id) in page.iter().filter_map(|(key, _)| actions::failing_entry(key)) {
+        for (name, id) in page.iter().filter_map(|(key, _)| failing_entry(key)) {
             let figures = all.entry(name.to_owned()).or_default();
             if !figures.has_more_failed() {
-                figures.failed.insert(actions::job_id(id));
+                figures.failed.insert(job_id(id));
             }
             last = Some((name, figures.has_more_failed()));
         }
         let next = match (page.get(FAILED_MAX - 1), last) {
-            (Some(_), Some((name, true))) => actions::failing_range_of(name).end().cloned(),
+            (Some(_), Some((name, true))) => failing_range_of(name).end().cloned(),
             (Some((key, _)), _) => Some(key.next()),
             (None, _) => None,
         };
@@ -131,11 +135,9 @@ async fn add_failed(all: &mut ByName, snapshot: &Snapshot) -> Result<(), ReadErr
 async fn add_queues(all: &mut ByName, snapshot: &Snapshot) -> Result<(), ReadError> {
     let mut query = Query::default();
     for (name, _) in all.iter().filter(|(_, figures)| figures.pending > 0) {
-        query.ranges.push(Scan::forward(actions::due_range(name), 1));
+        query.ranges.push(Scan::forward(due_range(name), 1));
         // The leases that have run out lie in front.
-        query
-            .ranges
-            .push(Scan::backward(actions::leased_range(name), RUNNING_MAX));
+        query.ranges.push(Scan::backward(leased_range(name), RUNNING_MAX));
     }
     if query.ranges.is_empty() {
         return Ok(());
@@ -143,10 +145,8 @@ async fn add_queues(all: &mut ByName, snapshot: &Snapshot) -> Result<(), ReadErr
     let found = snapshot.read(query).await?;
     let pending = all.values_mut().filter(|figures| figures.pending > 0);
     for (figures, [due, leased]) in pending.zip(found.ranges.as_chunks().0) {
-        figures.next_due = due.first().and_then(|(key, _)| Some(actions::due_entry(key)?.0));
-        let leases = leased
-            .iter()
-            .filter_map(|(key, found)| actions::leased_entry(key, &found.value));
+        figures.next_due = due.first().and_then(|(key, _)| Some(due_entry(key)?.0));
+        let leases = leased.iter().filter_map(|(key, found)| leased_entry(key, &found.value));
         figures.running = leases.filter(|(until, ..)| *until > snapshot.at()).count() as u64;
     }
     Ok(())

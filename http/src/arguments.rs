@@ -14,8 +14,7 @@ use plimsoll::runtime::{DryRunError, QueryError, ReadError, SubmitError};
 use plimsoll::thunk::FormatError;
 use plimsoll::transaction::ThunkId;
 use plimsoll_core::thunk::ignored::Ignored;
-use plimsoll_engine::internal::client::is_internal;
-use plimsoll_engine::internal::reads::{is_query, query_id};
+use plimsoll_core::thunk::query::query_id;
 
 use crate::noting::{Noting, Trail};
 use crate::problem::Problem;
@@ -124,7 +123,7 @@ impl<'a> Called<'a> {
 
     pub(crate) fn query(database: &'a Plimsoll, name: &str, json: &str) -> Result<Self, CallError> {
         let id = query_id(name);
-        match is_query(&database.registry(), &id) {
+        match database.registry().is_query(&id) {
             true => Self::new(database, id, false, json),
             false => Err(QueryError::NotRegistered(name.to_owned()).into()),
         }
@@ -161,7 +160,7 @@ impl<'a> Called<'a> {
     /// Refuses an internal thunk, and ignored fields if the request asks for that.
     pub(crate) async fn check(&self, handling: Handling) -> Result<(), Problem> {
         // The node would refuse it too, but with a status that makes clients try again.
-        if is_internal(&self.database.registry(), &self.thunk) {
+        if self.database.registry().is_internal(&self.thunk) {
             let name = &self.thunk.name;
             let reason = format!("thunk {name} is internal, so only other thunks, jobs and actions can call it");
             return Err(Problem::refused(StatusCode::FORBIDDEN, &reason));
@@ -181,7 +180,7 @@ impl<'a> Called<'a> {
             arguments,
             ..
         } = self;
-        let not_run = match is_query(&database.registry(), thunk) {
+        let not_run = match database.registry().is_query(thunk) {
             true => match database
                 .query_encoded(ReadMode::Snapshot, &thunk.name, arguments.clone())
                 .await

@@ -8,8 +8,7 @@ use plimsoll::key::{Key, Value};
 use plimsoll::runtime::SubmitError;
 use plimsoll::thunk::{Entry, Expected, Gave, Intent, Operation, Operations, Operator, Registry, Resolution, Written};
 use plimsoll::transaction::{Outcome, ThunkId};
-use plimsoll_engine::internal::client::is_internal;
-use plimsoll_engine::internal::restores::marking;
+use plimsoll_engine::engine::restores::marking;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
@@ -121,7 +120,7 @@ pub(crate) async fn thunks(caller: Caller) -> axum::Json<Json> {
     let registry = caller.database.registry();
     let thunks = registry
         .ids()
-        .filter(|thunk| caller.sees(&thunk.name) && !is_internal(&registry, thunk));
+        .filter(|thunk| caller.sees(&thunk.name) && !registry.is_internal(thunk));
     let thunks = thunks.map(|thunk| format!("{}@{}", thunk.name, thunk.version));
     let queries = registry.queries().filter(|name| caller.sees(name));
     axum::Json(json!({ "thunks": thunks.collect::<Vec<_>>(), "queries": Vec::from_iter(queries) }))

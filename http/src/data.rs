@@ -11,7 +11,7 @@ use plimsoll::key::{Key, Value};
 use plimsoll::query::Query;
 use plimsoll::runtime::Rows;
 use plimsoll::thunk::{Delete, Gave, Operation, Operator, Put};
-use plimsoll_engine::internal::plain_at;
+use plimsoll_core::codec::value::annex::plain_at;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 

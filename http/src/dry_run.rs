@@ -10,7 +10,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use plimsoll::runtime::DryRun;
 use plimsoll::thunk::Gave;
-use plimsoll_engine::internal::reads::detail_of;
+use plimsoll_core::thunk::details::detail_of;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 

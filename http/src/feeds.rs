@@ -11,7 +11,9 @@ use plimsoll::Plimsoll;
 use plimsoll::query::{Query, ReadMode};
 use plimsoll::runtime::{FeedError, ReadError};
 use plimsoll::table::FeedMark;
-use plimsoll_engine::internal::feeds::{Consumer, FeedName, RawBatch, feeds, is_among};
+use plimsoll_core::feed::FeedName;
+use plimsoll_core::feed::access::feeds;
+use plimsoll_engine::client::consumer::{Consumer, RawBatch};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
@@ -98,7 +100,7 @@ async fn find(database: &Plimsoll, feed: String) -> Result<FeedName, Problem> {
         .read(ReadMode::Strict, Query::keys(names.iter().map(FeedName::states_key)))
         .await?;
     let all = names.into_iter().zip(stored.answer.keys);
-    let mut begun = all.filter(|(name, found)| found.as_ref().is_some_and(|found| is_among(name, &found.value)));
+    let mut begun = all.filter(|(name, found)| found.as_ref().is_some_and(|found| name.is_among(&found.value)));
     match (begun.next(), begun.next()) {
         (Some((name, _)), None) => Ok(name),
         _ => {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 
 use plimsoll::id::NodeId;
-use plimsoll_engine::internal::figures::Figures;
+use plimsoll_core::thunk::meter::Figures;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;

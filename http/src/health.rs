@@ -11,7 +11,7 @@ use plimsoll::id::NodeId;
 use plimsoll::query::{Query, ReadMode};
 use plimsoll::runtime::ReplicaStatus;
 use plimsoll_core::thunk::Restoring;
-use plimsoll_engine::internal::restores::is_of_restore;
+use plimsoll_engine::engine::restores::is_of_restore;
 use plimsoll_protocol::node::Standing;
 use serde_json::{Value as Json, json};
 use tokio::time::timeout;

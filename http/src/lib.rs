@@ -55,12 +55,14 @@ mod quota;
 mod scan;
 mod schema;
 mod server;
+#[doc(hidden)]
 pub mod shown;
 mod streams;
 mod subscriptions;
 mod tables;
 mod tokens;
 mod transport;
+#[doc(hidden)]
 pub mod typed;
 mod watch;
 

@@ -2,8 +2,9 @@
 //! registered functions and tables are in it, with their types.
 
 use plimsoll::transaction::ThunkId;
+use plimsoll_core::thunk::interface::{Interface, Signature};
+use plimsoll_core::thunk::schema::types::Type;
 use plimsoll_core::thunk::{Guarded, Level, Refuse, Registry, Reserve, Resolve, Thunk, Wrapped};
-use plimsoll_engine::internal::schema::{Interface, Signature, Type};
 use serde_json::{Value as Json, json};
 
 use crate::caller::Caller;
@@ -15,9 +16,9 @@ const FIXED: &str = include_str!("openapi.json");
 /// Thunks by which clients in Rust make staged transactions, and what has paths of its own.
 const INNER: [&str; 9] = [
     Level::THUNK,
-    <plimsoll_engine::internal::Administer as plimsoll::thunk::Thunk>::NAME,
-    plimsoll_engine::internal::DeleteLater::NAME,
-    plimsoll_engine::internal::feeds::Advance::NAME,
+    <plimsoll_core::thunk::administer::Administer as plimsoll::thunk::Thunk>::NAME,
+    plimsoll_core::table::deletion::DeleteLater::NAME,
+    plimsoll_core::feed::Advance::NAME,
     Wrapped::NAME,
     Guarded::NAME,
     Refuse::NAME,

@@ -11,12 +11,13 @@ use axum::extract::State;
 use futures_util::future::join_all;
 use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
+use plimsoll::internal::NodeReport;
 use plimsoll::query::{ReadMode, Scan};
-use plimsoll::runtime::{Distant, Latencies, NodeReport, ReadError, ReplicaStatus};
+use plimsoll::runtime::{Distant, Latencies, ReadError, ReplicaStatus};
 use plimsoll::schedule::FAILURES;
 use plimsoll::table::catalog::{self, TABLES, TableState};
-use plimsoll_engine::internal::feeds::FeedLag;
-use plimsoll_engine::internal::figures;
+use plimsoll_core::thunk::meter::{Figures, combined};
+use plimsoll_engine::client::consumer::lag::FeedLag;
 use serde_json::{Value as Json, json};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
@@ -61,7 +62,7 @@ async fn overview(database: &Plimsoll) -> Json {
     let by_node = database
         .figures_of(answered.iter().map(|status| status.node).collect())
         .await;
-    let functions = figures::combined(by_node.values().flatten());
+    let functions = combined(by_node.values().flatten());
     let distant = Distant::among(&answered);
     let nodes = reports.iter().map(|(node, report)| match report {
         Ok(report) => member(report, &answered, &distant),
@@ -87,7 +88,7 @@ async fn overview(database: &Plimsoll) -> Json {
         "schedule": backlog.as_ref().map(Backlog::schedule_json),
         "actions": backlog.as_ref().map(Backlog::actions_json),
         "feeds": feeds.ok().and_then(Result::ok),
-        "functions": functions.iter().map(figures::shown).collect::<Vec<_>>(),
+        "functions": functions.iter().map(Figures::shown).collect::<Vec<_>>(),
     })
 }
 

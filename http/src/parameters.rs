@@ -10,7 +10,7 @@ use plimsoll::id::{NoTransactionId, TransactionId};
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::query::ReadMode;
 use plimsoll::thunk::Operator;
-use plimsoll_engine::internal::plain_at;
+use plimsoll_core::codec::value::annex::plain_at;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};

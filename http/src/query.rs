@@ -10,7 +10,7 @@ use plimsoll::key::Value;
 use plimsoll::query::ReadMode;
 use plimsoll::runtime::Answered;
 use plimsoll::thunk::FormatError;
-use plimsoll_engine::internal::reads::query_id;
+use plimsoll_core::thunk::query::query_id;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 

@@ -10,7 +10,8 @@ use plimsoll::query::{ReadMode, Scan};
 use plimsoll::runtime::{Entries, Snapshot};
 use plimsoll::table::Cursor;
 use plimsoll::transaction::Versioned;
-use plimsoll_engine::internal::reads::{Found, Walk, rest_of};
+use plimsoll_core::table::key_scan::rest_of;
+use plimsoll_core::table::walk::{Found, Walk};
 use serde::Deserialize;
 use serde_json::json;
 

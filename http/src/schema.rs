@@ -1,6 +1,6 @@
 //! A program's types as JSON Schema.
 
-use plimsoll_engine::internal::schema::{Definition, Type};
+use plimsoll_core::thunk::schema::types::{Definition, Type};
 use serde_json::{Value as Json, json};
 
 /// The schema of a type. It refers to the definitions as components of an OpenAPI document.
@@ -71,7 +71,7 @@ mod tests {
     use plimsoll::table::{Cursor, Page};
     use plimsoll::thunk::{Evaluation, Registry, Thunk};
     use plimsoll::transaction::Abort;
-    use plimsoll_engine::internal::schema::Interface;
+    use plimsoll_core::thunk::interface::Interface;
     use serde::de::DeserializeOwned;
     use serde::{Deserialize, Serialize};
 

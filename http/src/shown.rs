@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::net::Validity;
-use plimsoll::runtime::{Distant, Health, QueryError, ReplicaStatus, SubmitError, Trace};
+use plimsoll::runtime::{Distant, QueryError, ReplicaStatus, SubmitError, Trace};
 use plimsoll::thunk::{RESERVED_PREFIX, Resolution};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::{Abort, Outcome, ThunkId};
-use plimsoll_engine::engine::GroupStatus;
+use plimsoll_core::thunk::details::detail_of;
+use plimsoll_engine::engine::{GroupStatus, Health};
 use plimsoll_engine::executor::{Known, Status};
-use plimsoll_engine::internal::reads::detail_of;
 use plimsoll_protocol::node::{Rest, Standing as State};
 use serde_json::{Value, json};
 
@@ -228,7 +228,6 @@ impl Standing {
     }
 
     /// Adds what the node says of its disk, its links and the clocks of its peers.
-    #[doc(hidden)]
     #[must_use]
     pub fn with(mut self, health: Option<&Health>) -> Self {
         let Some(health) = health else { return self };
@@ -263,7 +262,6 @@ impl Standing {
 
 /// Why a member issues no timestamps. The other nodes report it, because the node itself may have
 /// been cut off or stopped.
-#[doc(hidden)]
 pub fn rest<'a>(status: &ReplicaStatus, answered: &'a [ReplicaStatus]) -> Option<&'a Rest> {
     let others = answered
         .iter()

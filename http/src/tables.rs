@@ -3,7 +3,7 @@
 use plimsoll::Plimsoll;
 use plimsoll::query::{ReadMode, Scan};
 use plimsoll::table::catalog::TABLES;
-use plimsoll_engine::internal::has_failed;
+use plimsoll_core::table::own::has_failed;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 use tokio::time::timeout;

@@ -103,7 +103,7 @@ impl FromStr for Tokens {
 
     fn from_str(text: &str) -> Result<Self, InvalidTokens> {
         let mut holders = BTreeMap::new();
-        for (line, content) in plimsoll::text::entries(text) {
+        for (line, content) in plimsoll::internal::text::entries(text) {
             let mut words = content.split_whitespace();
             let role = words.next().and_then(|word| {
                 let mut known = [Role::Reader, Role::Writer].into_iter();
@@ -192,7 +192,7 @@ impl Holder {
         let client = words.next().map(str::parse::<Client>).transpose();
         let mut client = client.map_err(|error| InvalidTokens::Name { line, error })?;
         let unusable = |reason: String| InvalidTokens::Prefix { line, reason };
-        let prefix = |text| plimsoll::text::prefix(text).map_err(unusable);
+        let prefix = |text| plimsoll::internal::text::prefix(text).map_err(unusable);
         let mut functions = Vec::new();
         if let Some(Client { scope, .. }) = &mut client {
             for limit in words {

@@ -9,11 +9,12 @@ use plimsoll::query::{Query, ReadMode, Scan};
 use plimsoll::runtime::ReadError;
 use plimsoll::table::catalog::TABLES;
 use plimsoll::thunk::Registry;
+use plimsoll_core::codec::value::annex::annex_at;
 use plimsoll_core::codec::{Datum, decode_value};
+use plimsoll_core::feed::FeedName;
+use plimsoll_core::feed::access::key_type_of;
+use plimsoll_core::table::key_type::key_prefix;
 use plimsoll_core::table::{KeyType, name_in, range_of};
-use plimsoll_engine::internal::annex_at;
-use plimsoll_engine::internal::feeds::{FeedName, key_type_of};
-use plimsoll_engine::internal::reads::key_prefix;
 use serde_json::{Value as Json, json};
 
 use crate::exact;
@@ -113,7 +114,6 @@ impl Typed {
 
     /// The keys of a table or its index within a prefix, a start and an end, each of which is the first
     /// parts of a key in JSON. It fails like [`Typed::key`].
-    #[doc(hidden)]
     pub async fn range(
         &mut self,
         source: (&Plimsoll, ReadMode),

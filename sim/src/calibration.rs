@@ -137,7 +137,7 @@ impl Calibration {
     pub fn load(name: &str) -> Result<Self, String> {
         let text = match name {
             BUNDLED => include_str!("../data/two-cores.toml").to_owned(),
-            _ => plimsoll::text::read(name).map_err(|error| {
+            _ => plimsoll::internal::text::read(name).map_err(|error| {
                 format!(
                     "{name} cannot be read: {error}; use `{BUNDLED}`, or a file written by `plimsoll-sim calibrate`"
                 )

@@ -1,5 +1,18 @@
 //! What the command line and the tests of this crate need, and programs must not use. It may change
 //! in any release.
+//!
+//! This runs the first seeds of the swarm, as `plimsoll-sim sweep swarm --seeds 1..4` does:
+//!
+//! ```
+//! use plimsoll_sim::internal::report::Judgement;
+//! use plimsoll_sim::internal::{bundled, sweep};
+//!
+//! let swarm = bundled::load("swarm", &[]).expect("a bundled scenario");
+//! let replay = |seed| format!("plimsoll-sim run swarm --seed {seed}");
+//! let summary = sweep::sweep("swarm", &swarm, 1..4, 2, replay, &|_| {}).expect("a valid scenario");
+//! assert_eq!(summary.judgement(), Judgement::Pass, "{}", summary.table());
+//! assert!(summary.committed > 0);
+//! ```
 #![allow(
     missing_docs,
     reason = "each module repeats one of the crate, which has the documentation"

@@ -368,7 +368,7 @@ fn recoveries(run: &Run, history: &History) -> Vec<Range<u64>> {
 #[cfg(test)]
 mod tests {
     use plimsoll_core::thunk::Wrapped;
-    use plimsoll_engine::internal::builds::{Active, Build};
+    use plimsoll_core::thunk::build::{Active, Build};
 
     use super::*;
     use crate::bundled;

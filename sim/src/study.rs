@@ -288,14 +288,14 @@ impl Study {
     pub fn table(&self) -> String {
         let heads: Vec<String> = self.heads().into_iter().map(str::to_owned).collect();
         let lines: Vec<Vec<String>> = std::iter::once(heads).chain(self.cells()).collect();
-        let mut text = plimsoll::text::columns(&lines, &[]);
+        let mut text = plimsoll::internal::text::columns(&lines, &[]);
         let _ = match self.seeds {
             1 => writeln!(text, "(one seed; use more to estimate the variance)"),
             seeds => writeln!(text, "(means of {seeds} seeds, with 95 % confidence intervals)"),
         };
         if !self.changes.is_empty() {
             text += "\nagainst the earlier study:\n";
-            text += &plimsoll::text::columns(&self.change_lines(), &[]);
+            text += &plimsoll::internal::text::columns(&self.change_lines(), &[]);
         }
         for doubt in self.doubts() {
             let _ = writeln!(text, "{doubt}");

@@ -7,7 +7,7 @@ use std::time::Duration;
 use plimsoll::prelude::*;
 use plimsoll::schedule::{JOBS, Job};
 use plimsoll::time::Hlc;
-use plimsoll_engine::internal::DeleteLater;
+use plimsoll_core::table::deletion::DeleteLater;
 use plimsoll_sim::Kit;
 use plimsoll_sim::kit::State;
 use serde::{Deserialize, Serialize};

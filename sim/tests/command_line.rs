@@ -492,12 +492,16 @@ fn a_shrunk_scenario_fails_without_the_flags_of_its_sweep() {
         [faults]
         pause = [{ place = 1, at_s = 1, for_s = 13 }]",
     );
-    let sweep = ["sweep", &scenario, "--seeds", "1..2", "--shrink-to", &folder.file("")];
+    // Seed 1 also draws a lasting cut, which leaves no majority.
+    let sweep = ["sweep", &scenario, "--seeds", "2..3", "--shrink-to", &folder.file("")];
     let ended = simulator(&[&sweep[..], &["--fail-on-stall", "--draw-features"]].concat());
     assert_eq!(ended.status, 1, "{}", ended.error);
     let (_, replay) = ended.error.split_once("plimsoll-sim run ").unwrap();
-    let shrunk = replay.trim_end().strip_suffix(" --seed 1").unwrap();
-    assert_eq!(report_of(&folder, &[shrunk])["checks"]["progress"], "fail");
+    let shrunk = replay.trim_end().strip_suffix(" --seed 2").unwrap();
+    assert_eq!(
+        report_of(&folder, &[shrunk, "--seed", "2"])["checks"]["progress"],
+        "fail"
+    );
     let saved: toml::Table = fs::read_to_string(shrunk).unwrap().parse().unwrap();
     assert_eq!(saved["checks"]["strict"].as_bool(), Some(true));
     assert_eq!(saved["features"]["drawn"].as_bool(), Some(false));

@@ -9,7 +9,7 @@ use plimsoll::Stage;
 use plimsoll::prelude::*;
 use plimsoll::schedule::{JOBS, Job};
 use plimsoll::time::Hlc;
-use plimsoll_engine::internal::groups::implied_rules;
+use plimsoll_core::groups::implied::implied_rules;
 use plimsoll_sim::Kit;
 use plimsoll_sim::internal::bundled;
 use plimsoll_sim::kit::{Passed, State};

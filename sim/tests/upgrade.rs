@@ -7,8 +7,7 @@
 use std::panic::catch_unwind;
 use std::sync::Arc;
 
-use plimsoll_core::thunk::{Level, Registry};
-use plimsoll_engine::internal::registry_at;
+use plimsoll_core::thunk::{Level, Registry, registry_at};
 
 use plimsoll_workload::check::{Checks, Observed, Verdict, Workload as Judged};
 use plimsoll_workload::history::{Entry, Phase};

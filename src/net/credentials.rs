@@ -12,7 +12,7 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use super::name::{Caller, Name, Subject, hosts};
 use super::serial::Serial;
 use super::validity::Validity;
-use crate::text;
+use crate::internal::text;
 use plimsoll_core::id::ClusterId;
 
 /// The parts of [`Credentials`], as errors name them.

@@ -4,6 +4,31 @@
 //! Under load a caller must first show that it receives at its address. So packets from forged
 //! addresses cost no more than the answer to each. A caller with a certificate of the cluster gets
 //! a place among its kind, see `places`.
+//!
+//! An [`Endpoint`] is one UDP socket that speaks QUIC.
+//! `Peers` carries the protocol's frames to the other nodes. `ClientConnection`
+//! carries requests and their answers, whose bytes have no meaning here.
+//!
+//! | what | which end sends or opens it | what it carries |
+//! |---|---|---|
+//! | datagrams between two nodes | the sender | one frame each, which waits for no other frame |
+//! | unidirectional stream, one for each direction between two nodes | the sender | frames that are large, or sent once, in order |
+//! | unidirectional stream, one for each piece of a snapshot | the sender | one frame, which yields to the others |
+//! | bidirectional stream, one for each connection | a client, or a node | requests, and answers in any order |
+//!
+//! Each node connects to the others to send, and receives on the connections that they made. So two
+//! nodes need not agree on which connection to keep. The endpoint refuses and counts ([`Refused`])
+//! what is malformed, too large, from another cluster, or different from what its certificate says.
+//! That harms nothing else. Bytes that are not even a QUIC packet are dropped below it,
+//! uncounted. [`Bounds`] limits how much others can make an endpoint hold.
+//!
+//! When a node was killed and comes back, both sides notice at once. The node disowns packets for
+//! its old connections. A peer that it calls also calls back at once, without waiting for the next
+//! attempt.
+//!
+//! The transport sends nothing again, beyond what QUIC does on one connection: the protocol goes on
+//! from the position that was acknowledged. The protocol version is `plimsoll/4`, agreed in the
+//! handshake. Tests: `tests/net`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -234,7 +259,8 @@ impl Endpoint {
         self.shared.requests_kib.get_or_init(|| Arc::new(Semaphore::new(kib)));
     }
 
-    /// Ends all connections with nodes of earlier releases, for good. Their clients are still served.
+    /// Ends all connections with nodes of earlier releases, for good. Their clients are still
+    /// served.
     pub(crate) fn refuse_earlier_nodes(&self) {
         self.shared.earlier_nodes.refuse();
     }

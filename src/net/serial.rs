@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use rustls_pki_types::CertificateDer;
 
-use crate::text;
+use crate::internal::text;
 
 /// The serial number of a certificate, as in lists of revoked certificates: pairs of hexadecimal
 /// digits. It can also be parsed as OpenSSL prints it: `serial=4A0F`, `4a:0f` or `18959 (0x4a0f)`.

@@ -23,11 +23,11 @@ mod descriptors;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
-mod handle;
+pub(crate) mod handle;
 mod mail;
 mod offline;
 mod open;
-mod process;
+pub(crate) mod process;
 mod remote;
 mod server;
 mod setup;
@@ -46,8 +46,6 @@ pub use handle::error::{
 pub use handle::live::Live;
 pub use handle::plan::DeployPlan;
 pub use handle::query::Answered;
-#[doc(hidden)]
-pub use handle::report::{BuildStatus, NodeReport};
 pub use handle::snapshot::{Entries, Snapshot, TableRows};
 pub use handle::staged::StagedCommitted;
 pub use handle::standing::Members;
@@ -58,14 +56,20 @@ pub use open::builder::Builder;
 pub use open::cluster::ClusterBuilder;
 pub use open::connect::RemoteBuilder;
 pub use open::node::NodeBuilder;
-pub use plimsoll_engine::internal::healing::HealingStatus;
-#[doc(hidden)]
-pub use process::ProcessStatus;
 pub use setup::failure::OpenError;
 
+// What the signatures above need of the private crates.
+pub use plimsoll_core::codec::{DecodeError, EncodeError, Kind};
+pub use plimsoll_core::thunk::Level;
+pub use plimsoll_core::transaction::{Content, Settlement};
+pub use plimsoll_engine::client::NotSubmitted;
 pub use plimsoll_engine::engine::{
-    CodeStatus, Distant, GroupStatus, Latencies, Queue, Queues, Refusals, ReplicaStatus, Stages,
+    CodeStatus, Distant, GroupStatus, HealingStatus, Latencies, Queue, Queues, Refusals, ReplicaStatus, Stages,
 };
-#[doc(hidden)]
-pub use plimsoll_engine::engine::{GroupLoad, Health};
-pub use plimsoll_protocol::Trace;
+pub use plimsoll_engine::executor::{Answer, KeyChange, SnapshotError, Status};
+pub use plimsoll_engine::replica::Repair;
+pub use plimsoll_protocol::config::InvalidProfile;
+pub use plimsoll_protocol::hello::{Chain, Unwelcome};
+pub use plimsoll_protocol::node::{Counters, Rest, Standing, Stop};
+pub use plimsoll_protocol::{ChangeError, Divergence, Doubt, Placement, Trace};
+pub use plimsoll_store::{StoreError, TableSizes};

@@ -11,7 +11,7 @@ use std::rc::Rc;
 use plimsoll::encode_value;
 use plimsoll::prelude::*;
 use plimsoll::table::{Definition, IndexedTable, Indexing};
-use plimsoll_engine::internal::is_protected;
+use plimsoll_core::thunk::protected::is_protected;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};

@@ -6,7 +6,7 @@ use plimsoll::encode_value;
 use plimsoll::prelude::*;
 use plimsoll::thunk::Registry;
 use plimsoll::transaction::ThunkId;
-use plimsoll_engine::internal::builds::Called;
+use plimsoll_core::thunk::called::Called;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 

@@ -12,8 +12,7 @@ use plimsoll::id::NodeId;
 use plimsoll::net::Caller;
 use plimsoll::prelude::*;
 use plimsoll::runtime::{NodeBuilder, OpenError};
-use plimsoll_core::thunk::{Level, Registry};
-use plimsoll_engine::internal;
+use plimsoll_core::thunk::{Level, Registry, registry_at};
 use plimsoll_engine::replica::Genesis;
 use plimsoll_store::disk::FolderDisk;
 use quinn::{Connection, ConnectionError};
@@ -69,14 +68,15 @@ fn set_format(replica: &Path, format: u32) {
 
 /// Makes a node one that supports no level above the floor.
 fn staying(node: NodeBuilder) -> NodeBuilder {
-    node.registry(internal::registry_at(Registry::with_builtins(), Level::FLOOR))
+    node.registry(registry_at(Registry::with_builtins(), Level::FLOOR))
 }
 
 /// Connects to node `to` with the protocol version of 0.3.0 to 0.5.0.
 async fn connect_as_earlier(cluster: &Cluster, caller: Caller, to: u32) -> Result<Connection, ConnectionError> {
     let issued = cluster.authority().issue(&caller, None).unwrap();
     let shown = Some((&*issued.certificate, &*issued.key));
-    let earlier = Intruder::new(cluster.authority(), shown, b"plimsoll/3+details");
+    let earlier =
+        Intruder::new(cluster.authority(), shown, b"plimsoll/3+details").calling(cluster.authority().cluster());
     earlier.connect(to, cluster.addresses[to as usize - 1]).await
 }
 
@@ -149,7 +149,7 @@ async fn a_cluster_from_below_the_floor_serves_without_a_member_and_refuses_earl
 }
 
 async fn lifted(first: u32, groups: u32) {
-    let cluster = begun_at("lifted", internal::level(first), groups);
+    let cluster = begun_at("lifted", Level::new(first), groups);
     let open = async |number| {
         let node = node(&cluster, number).thunks::<(Pay, OpenAccount)>();
         node.open().await.unwrap()
@@ -172,7 +172,7 @@ async fn lifted(first: u32, groups: u32) {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_node_admits_earlier_nodes_only_if_its_peers_do() {
     for format in [LIFTED, OF_LEVEL_6] {
-        let cluster = begun_at(&format!("joined-{format}"), internal::level(4), 1);
+        let cluster = begun_at(&format!("joined-{format}"), Level::new(4), 1);
         join_all(three(&cluster, staying).await.into_iter().map(Plimsoll::shutdown)).await;
         (1..=3).for_each(|number| set_format(&folder(&cluster, number), format));
         let _members = three(&cluster, staying).await;
@@ -192,7 +192,7 @@ async fn a_directory_is_not_lifted_by_a_program_whose_code_is_refused() {
     // The payments must not be flushed yet, which a stalled machine may spoil.
     for attempt in 0..5 {
         let cluster = Cluster::begun(&format!("not-lifted-{attempt}"), 1, 1, Plimsoll::cluster());
-        set_first_level(&cluster, internal::level(4), 1);
+        set_first_level(&cluster, Level::new(4), 1);
         let replica = folder(&cluster, 1);
         let db = staying(node(&cluster, 1)).thunk::<Pay>().open().await.unwrap();
         pay_thousand(&db).await;
@@ -225,7 +225,7 @@ async fn a_directory_is_not_lifted_by_a_program_whose_code_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_that_began_at_a_later_level_is_refused() {
-    let cluster = begun_at("later-level", internal::level(9), 1);
+    let cluster = begun_at("later-level", Level::new(9), 1);
     let error = node(&cluster, 1).open().await.unwrap_err().to_string();
     assert!(error.contains("version that wrote it"), "{error}");
 }

@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use plimsoll::internal::BuildStatus;
 use plimsoll::prelude::*;
 use plimsoll::role::{Client, Scope};
-use plimsoll::runtime::BuildStatus;
 use plimsoll::transaction::ThunkId;
+use plimsoll_core::thunk::build::Active;
+use plimsoll_core::thunk::called::Called;
 use plimsoll_core::thunk::{Level, Registry};
-use plimsoll_engine::internal::builds::{self, Active, Called};
 use plimsoll_protocol::node::Standing;
 use serde::{Deserialize, Serialize};
 
@@ -410,7 +411,7 @@ async fn a_retry_gets_its_first_outcome_although_its_thunk_declares_other_keys()
 /// Its ids have their homes by key, as for a minute after every rise to level 5.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_with_other_keys_gets_its_first_outcome_soon_after_an_upgrade() {
-    retry_with_other_keys(&begun_at("other-keys", plimsoll_engine::internal::level(4), 3)).await;
+    retry_with_other_keys(&begun_at("other-keys", plimsoll_core::thunk::Level::new(4), 3)).await;
 }
 
 async fn retry_with_other_keys(cluster: &Cluster) {
@@ -500,7 +501,7 @@ fn arguments_without_names_are_read_as_the_first_build_had_them() {
     let active = Active {
         build: "00000000000a".parse().unwrap(),
         switches: 1,
-        thunks: builds::described(&a::program()),
+        thunks: a::program().described(None),
     };
     let (thunk, old) = (ThunkId::of::<a::Pay>(), plimsoll::encode_value(&a::pay(1, 2)).unwrap());
     let new = plimsoll::encode_value(&b::pay(2, None, 1)).unwrap();

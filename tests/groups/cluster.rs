@@ -287,7 +287,6 @@ async fn groups_with_different_code_are_stopped_until_an_administrator_resumes_t
     let second = node(&cluster, 2).thunk::<Mark<2>>().open().await.unwrap();
     let client = client(&cluster, 1).await;
     // Only a record that names no runner is run by both groups, such as a guarded one of level 2.
-    client.register::<Mark<1>>().await.unwrap();
     let arguments = plimsoll::encode_value(&Mark::<1>).unwrap();
     let guarded = Guarded::new(&ThunkId::of::<Mark<1>>(), arguments, Guards::default(), None);
     client.submit(&guarded).await.unwrap();

@@ -4,7 +4,8 @@ use std::fs;
 use std::time::{Duration, SystemTime};
 
 use plimsoll::id::ClusterId;
-use plimsoll::net::{Authority, Bounds, Caller, Credentials, CredentialsFiles, Endpoint, IssueError};
+use plimsoll::internal::Endpoint;
+use plimsoll::net::{Authority, Bounds, Caller, Credentials, CredentialsFiles, IssueError};
 
 use crate::net::site::{CLUSTER, Site, authority, credentials_of_client, loopback, node, within};
 

@@ -4,8 +4,9 @@ use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use plimsoll::id::{ClusterId, NodeId};
+use plimsoll::internal::{ClientConnection, Endpoint, Refused};
 use plimsoll::limits::FRAME_BYTES_MAX;
-use plimsoll::net::{Authority, Bounds, ClientConnection, Endpoint, Refused};
+use plimsoll::net::{Authority, Bounds};
 use plimsoll::time::Hlc;
 use plimsoll_core::codec::{HEADER_BYTES, Kind};
 use plimsoll_protocol::frame::Frame;

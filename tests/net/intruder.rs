@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use plimsoll::id::ClusterId;
 use plimsoll::net::{Authority, Caller};
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::{ClientConfig, Connection, ConnectionError, Endpoint, TransportConfig};
@@ -17,6 +18,7 @@ use crate::net::site::{CLUSTER, node};
 pub(crate) struct Intruder {
     endpoint: Endpoint,
     config: ClientConfig,
+    cluster: ClusterId,
 }
 
 impl Intruder {
@@ -47,7 +49,11 @@ impl Intruder {
         transport.keep_alive_interval(Some(Duration::from_millis(100)));
         config.transport_config(Arc::new(transport));
         let endpoint = Endpoint::client("127.0.0.1:0".parse().expect("sound parts")).expect("sound parts");
-        Self { endpoint, config }
+        Self {
+            endpoint,
+            config,
+            cluster: CLUSTER,
+        }
     }
 
     /// One with a certificate of the cluster: a node's if there is a number, else a client's.
@@ -60,8 +66,13 @@ impl Intruder {
         Self::new(authority, Some((&issued.certificate, &issued.key)), b"plimsoll/4")
     }
 
+    /// Has it call the nodes of another cluster than that of the network's tests.
+    pub(crate) fn calling(self, cluster: ClusterId) -> Self {
+        Self { cluster, ..self }
+    }
+
     pub(crate) fn begin(&self, to: u32, address: SocketAddr) -> quinn::Connecting {
-        let name = format!("node-{to}.{CLUSTER}.plimsoll");
+        let name = format!("node-{to}.{}.plimsoll", self.cluster);
         self.endpoint
             .connect_with(self.config.clone(), address, &name)
             .expect("sound parts")

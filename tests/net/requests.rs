@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use plimsoll::net::{Authority, Bounds, Caller, ClientConnection, ConnectError, Endpoint, RequestError, Service};
+use plimsoll::internal::{ClientConnection, ConnectError, Endpoint, RequestError, Service};
+use plimsoll::net::{Authority, Bounds, Caller};
 use tokio::sync::Semaphore;
 
 use crate::net::site::{

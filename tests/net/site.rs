@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use plimsoll::id::{ClusterId, Epoch, NodeId};
-use plimsoll::net::{Authority, Bounds, Caller, Credentials, Endpoint, EndpointError, Peers, Refused, Service};
+use plimsoll::internal::{Endpoint, Peers, Refused, Service};
+use plimsoll::net::{Authority, Bounds, Caller, Credentials, EndpointError};
 use plimsoll::time::Hlc;
 use plimsoll_protocol::message::{Fetch, Message};
 use tokio::sync::mpsc::{Receiver, UnboundedReceiver, channel, unbounded_channel};

@@ -5,7 +5,8 @@
 use std::fs;
 use std::time::{Duration, SystemTime};
 
-use plimsoll::net::{Authority, Caller, ClientConnection, Credentials, CredentialsFiles, Endpoint, REVOKED};
+use plimsoll::internal::{ClientConnection, Endpoint};
+use plimsoll::net::{Authority, Caller, Credentials, CredentialsFiles, REVOKED};
 use rustls_pki_types::UnixTime;
 
 use crate::net::site::{

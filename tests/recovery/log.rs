@@ -6,9 +6,9 @@ use plimsoll::id::{ClusterId, Epoch, GroupId, NodeId, StorageId, TransactionId};
 use plimsoll::thunk::{Put, Registry};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Record, ThunkId};
-use plimsoll_engine::engine::{Done, Policy, Report, Worker};
-use plimsoll_engine::internal::healing::{self, Opening};
-use plimsoll_engine::internal::{Inspection, salvage};
+use plimsoll_engine::engine::{Done, Opening, Policy, Report, Worker, enable_healing};
+use plimsoll_engine::replica::inspection::Inspection;
+use plimsoll_engine::replica::salvage::salvage;
 use plimsoll_engine::replica::{Identity, ReplicaLog, StateOptions};
 use plimsoll_protocol::{Batch, LogEntry, Recovered};
 use plimsoll_store::StoreError;
@@ -74,7 +74,7 @@ fn replica() -> SimulatedDisk {
         &registry,
         StateOptions::default(),
     );
-    let mut worker = healing::enable(Worker::new(OWN.node, state.unwrap(), Policy::default()), &log);
+    let mut worker = enable_healing(Worker::new(OWN.node, state.unwrap(), Policy::default()), &log);
     let records = (1..=FLUSHED).map(|number| {
         (
             Timestamp {

@@ -40,7 +40,7 @@ fn a_directory_with_anything_else_is_not_empty() {
         }
         .unwrap();
         assert!(
-            !plimsoll_engine::internal::is_empty_directory(root.path()).unwrap(),
+            !plimsoll_store::disk::stray::is_empty_directory(root.path()).unwrap(),
             "{name}"
         );
     }

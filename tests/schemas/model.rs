@@ -8,8 +8,10 @@ use plimsoll::schedule::{FAILURES, JOBS};
 use plimsoll::table::catalog::TABLES;
 use plimsoll::thunk::{DeleteRange, Put, Registry};
 use plimsoll_backup::Archive;
+use plimsoll_core::table::own::OwnTable;
 use plimsoll_core::table::range_of;
-use plimsoll_engine::internal::{Administer, OwnTable, is_protected};
+use plimsoll_core::thunk::administer::Administer;
+use plimsoll_core::thunk::protected::is_protected;
 
 use crate::changes::{Expect, Facts};
 use crate::programs::{

@@ -13,11 +13,12 @@ use plimsoll::schedule::JOBS;
 use plimsoll::table::Definition;
 use plimsoll::table::catalog::{TABLES, TableState};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Outcome, ThunkId, Versioned};
+use plimsoll_core::table::own::OwnTable;
+use plimsoll_core::thunk::administer::Administer;
+use plimsoll_core::thunk::protected::is_protected;
 use plimsoll_core::thunk::{Keys, Portion, Put, Registry, View, Wrapped};
-use plimsoll_core::transaction::Transaction;
+use plimsoll_core::transaction::{Outcome, ThunkId, Transaction, Versioned};
 use plimsoll_engine::client::admit;
-use plimsoll_engine::internal::{Administer, OwnTable, is_protected};
 
 #[derive(Clone)]
 pub(crate) struct Stepped {
@@ -131,7 +132,7 @@ pub(crate) fn stamp_as_of(level: u32, record: &mut Transaction) {
         3 => 0x00,
         4 => 0x04,
         5 => 0x0c,
-        6 => 0x1c,
+        6 | 7 => 0x1c,
         _ => panic!("level {level} has no stamp of its own"),
     };
     let mut bytes = record.arguments.as_bytes().to_vec();

@@ -11,11 +11,13 @@ use plimsoll::limits::{FRAME_CLAIM_BYTES_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use plimsoll::thunk::Direction;
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Versioned;
-use plimsoll_engine::internal::{Depth, open_verified};
+use plimsoll_engine::replica::inspection::{Depth, open_verified};
 use plimsoll_store::disk::SimulatedDisk;
 use plimsoll_store::versions::{DiskVersions, FlushReport, Standing};
 use plimsoll_store::{History, MemoryVersions, Portion, StoreError, VersionVisitor, Versions};
 use proptest::prelude::*;
+use rand::{RngExt as _, SeedableRng};
+use rand_xoshiro::Xoshiro256PlusPlus;
 
 use crate::store::medium::Memory;
 
@@ -386,7 +388,9 @@ fn the_sizes_of_tables_are_about_those_of_their_rows() {
     let rows = [("posts\0", 1_000), ("raw", 50), ("users\0", 200), ("zzz", 50)];
     let keys = rows.map(|(begin, count)| (0..count).map(move |number| format!("{begin}{number:04}")));
     for (number, key) in (1..).zip(keys.into_iter().flatten()) {
-        versions.put(Key::new(key), at(number), Some(Value::new([7; 1_000])));
+        // Random bytes keep their size in a compressed block.
+        let row: [u8; 1_000] = Xoshiro256PlusPlus::seed_from_u64(number).random();
+        versions.put(Key::new(key), at(number), Some(Value::new(row)));
     }
     versions.set_evaluated(Hlc::from_bits(2_000));
     assert_eq!(versions.table_sizes().largest(9), [], "nothing is on disk");
@@ -404,7 +408,6 @@ fn the_sizes_of_tables_are_about_those_of_their_rows() {
 #[test]
 fn a_run_whose_index_is_larger_than_any_frame_opens_again() {
     let medium = Memory::default();
-    // These versions know of no level, so the run is one plain file.
     let open = |medium: &Memory| open_verified(&(Arc::new(medium.clone()) as _), Depth::Indexes).unwrap();
     let mut versions = open(&medium);
     let key = |number: u32| Key::new([&number.to_be_bytes()[..], &[7; KEY_BYTES_MAX - 4]].concat());

@@ -8,8 +8,9 @@ use plimsoll::decode_value;
 use plimsoll::prelude::*;
 use plimsoll::runtime::{ReadError, Unavailable, WorkerError};
 use plimsoll::schedule::{FAILURES, JobId};
-use plimsoll_engine::internal::Administer;
-use plimsoll_engine::internal::actions::{Lease, Step, StepOf};
+use plimsoll_core::action::attempt::Lease;
+use plimsoll_core::action::steps::{Step, StepOf};
+use plimsoll_core::thunk::administer::Administer;
 
 use super::{HOUR, STRICT, all, also_with_groups, builder, until};
 use crate::loopback::{Cluster, PATIENCE};
@@ -307,7 +308,7 @@ async fn an_argument_that_the_worker_lacks_makes_the_action_wait_unless_it_is_un
     let (calls, express) = (work(&database), enqueue(&database, "express").await);
     enqueue(&database, "unset").await;
     result(&database, "unset").await.unwrap();
-    let is_failing = async || plimsoll_engine::internal::actions::is_failing(&pending(&database, express).await);
+    let is_failing = async || plimsoll_core::thunk::action_queue::is_failing(&pending(&database, express).await);
     until("it has had more leases than it has attempts", is_failing).await;
     let error = pending(&database, express).await.error.unwrap();
     assert!(error.contains("express"), "{error}");

@@ -13,7 +13,7 @@ use plimsoll::schedule::{FAILURES, JOBS};
 use plimsoll::table::{Definition, IndexedTable};
 use plimsoll::thunk::Registry;
 use plimsoll::time::Hlc;
-use plimsoll_engine::internal::DeleteLater;
+use plimsoll_core::table::deletion::DeleteLater;
 use serde::{Deserialize, Serialize};
 
 use super::{STRICT, all, builder, until};

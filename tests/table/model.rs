@@ -7,7 +7,7 @@ use std::time::Duration;
 use plimsoll::prelude::*;
 use plimsoll::table::{Definition, IndexedTable, Taken};
 use plimsoll::time::Hlc;
-use plimsoll_engine::internal::DeleteLater;
+use plimsoll_core::table::deletion::DeleteLater;
 use rand::SeedableRng;
 use rand_xoshiro::Xoshiro256PlusPlus;
 use serde::de::DeserializeOwned;

@@ -6,7 +6,7 @@ use plimsoll::prelude::*;
 use plimsoll::schedule::{FAILURES, JOBS, JobId};
 use plimsoll::time::Hlc;
 use plimsoll_core::thunk::DeleteRanges;
-use plimsoll_engine::internal::Administer;
+use plimsoll_core::thunk::administer::Administer;
 
 use super::{HOUR, STRICT, all, builder, now, until};
 

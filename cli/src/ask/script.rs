@@ -1,7 +1,7 @@
 //! Several operations as one transaction: the words in which a user writes [`Operations`].
 
+use plimsoll::internal::text::content;
 use plimsoll::key::{Key, Value};
-use plimsoll::text::content;
 use plimsoll::thunk::{Entry, Expected, Intent, Operation, Operations, Operator};
 
 use super::fields::{Field, split};

@@ -6,7 +6,7 @@
 
 use plimsoll::key::{Key, Value};
 use plimsoll::thunk::Operator;
-use plimsoll_engine::internal::plain_at;
+use plimsoll_core::codec::value::annex::plain_at;
 use serde_json::json;
 
 /// How bytes are written and read.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll::Refusal;
 use plimsoll::id::NodeId;
-use plimsoll::runtime::BuildStatus;
+use plimsoll::internal::BuildStatus;
 use plimsoll::runtime::{CodeStatus, ReplicaStatus};
 use plimsoll::transaction::ThunkId;
 use plimsoll_core::thunk::Level;

@@ -2,8 +2,8 @@
 
 use clap::Args;
 use plimsoll::Plimsoll;
-use plimsoll::text::columns;
-use plimsoll_engine::internal::figures::{Figures, combined, shown};
+use plimsoll::internal::text::columns;
+use plimsoll_core::thunk::meter::{Figures, combined};
 use serde_json::json;
 
 use super::{Answer, Failure, say};
@@ -63,7 +63,7 @@ impl Ask for FunctionsArguments {
                 name(costly)
             ));
         }
-        let listed = |all: &[Figures]| json!(Vec::from_iter(all.iter().map(shown)));
+        let listed = |all: &[Figures]| json!(Vec::from_iter(all.iter().map(Figures::shown)));
         let nodes = nodes
             .iter()
             .map(|(node, own)| json!({ "node": node.number(), "functions": listed(own) }));

@@ -8,10 +8,11 @@ use clap::{Args, Subcommand};
 use plimsoll::Change;
 use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
-use plimsoll::runtime::{ChangeMembersError, GroupLoad};
-use plimsoll::text::columns;
+use plimsoll::internal::text::columns;
+use plimsoll::runtime::ChangeMembersError;
 use plimsoll::thunk::Registry;
 use plimsoll_core::groups::{GroupId, GroupSet, Layout, Rule};
+use plimsoll_engine::engine::GroupLoad;
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
 

@@ -10,12 +10,13 @@ use clap::Args;
 use plimsoll::Plimsoll;
 use plimsoll::key::{Key, Value};
 use plimsoll_core::groups::{GroupId, GroupMap};
+use plimsoll_core::thunk::administer::Administer;
+use plimsoll_core::thunk::protected::is_protected;
+use plimsoll_engine::engine::restores::IMPORTING;
 
+use plimsoll::internal::text::{Lines, content};
 use plimsoll::runtime::SubmitError;
-use plimsoll::text::{Lines, content};
 use plimsoll_core::thunk::{Put, Restoring};
-use plimsoll_engine::internal::restores::IMPORTING;
-use plimsoll_engine::internal::{Administer, is_protected};
 use serde_json::json;
 use tokio::sync::mpsc::{Receiver, channel};
 use tokio::task::JoinSet;

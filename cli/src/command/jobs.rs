@@ -13,7 +13,7 @@ use plimsoll::table::TableKey;
 use plimsoll::time::Hlc;
 use plimsoll_core::codec::{Datum, decode_value};
 use plimsoll_core::schedule::{self, FAILURES, JOBS, Job, JobId};
-use plimsoll_engine::internal::actions;
+use plimsoll_core::thunk::action_queue::{failing_entry, failing_range, is_failing};
 use serde_json::{Value as Json, json};
 
 use super::{Answer, Failure};
@@ -140,12 +140,9 @@ impl JobsArguments {
     }
 
     async fn actions(&self, snapshot: &Snapshot, wanted: usize) -> Result<Vec<Listed>, ReadError> {
-        let (mut failing, mut all) = (
-            snapshot.scan(Scan::forward(actions::failing_range(), wanted)),
-            Vec::new(),
-        );
+        let (mut failing, mut all) = (snapshot.scan(Scan::forward(failing_range(), wanted)), Vec::new());
         while let Some((key, _)) = failing.next().await? {
-            if let Some((_, id)) = actions::failing_entry(&key) {
+            if let Some((_, id)) = failing_entry(&key) {
                 all.extend(
                     snapshot
                         .row(ACTIONS, id)
@@ -158,7 +155,7 @@ impl JobsArguments {
         while !self.failed
             && let Some((id, action)) = rows.next().await?
         {
-            all.extend((!actions::is_failing(&action)).then(|| Listed::action(id, action)));
+            all.extend((!is_failing(&action)).then(|| Listed::action(id, action)));
         }
         Ok(all)
     }
@@ -238,7 +235,7 @@ impl Listed {
         });
         Self {
             id: id.to_string(),
-            has_failed: actions::is_failing(&action),
+            has_failed: is_failing(&action),
             due: action.due,
             line: line(columns, action.error),
             list: "actions",

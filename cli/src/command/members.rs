@@ -8,10 +8,11 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
-use plimsoll::text::columns;
+use plimsoll::internal::BuildStatus;
+use plimsoll::internal::text::columns;
+use plimsoll_engine::engine::Health;
 
-use plimsoll::runtime::BuildStatus;
-use plimsoll::runtime::{CodeStatus, Distant, Health, ReplicaStatus};
+use plimsoll::runtime::{CodeStatus, Distant, ReplicaStatus};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll_http::shown::{self, Standing, rest, silent, word};
 use plimsoll_protocol::{Change, Placement};

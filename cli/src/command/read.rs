@@ -8,9 +8,9 @@ use plimsoll::runtime::{ReadError, Rows};
 use plimsoll::thunk::Registry;
 use plimsoll::time::Hlc;
 use plimsoll::transaction::Versioned;
+use plimsoll_core::codec::value::annex::plain_at;
 use plimsoll_core::table::range_of;
-use plimsoll_engine::internal::plain_at;
-use plimsoll_engine::internal::reads::Walk;
+use plimsoll_core::table::walk::Walk;
 use plimsoll_http::typed::Typed;
 use serde_json::json;
 

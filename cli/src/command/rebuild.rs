@@ -8,7 +8,7 @@ use plimsoll::Plimsoll;
 use plimsoll::key::Key;
 use plimsoll::runtime::{OpenError, Rebuilt};
 use plimsoll::thunk::Registry;
-use plimsoll_engine::internal::rebuild::Stage;
+use plimsoll_engine::replica::rebuild::Stage;
 use serde_json::json;
 
 use super::init::rules;

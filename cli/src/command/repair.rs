@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use plimsoll::Plimsoll;
-use plimsoll_engine::internal::OTHER_CODE;
 use plimsoll_engine::replica::Repair;
+use plimsoll_engine::replica::repair::OTHER_CODE;
 use plimsoll_store::StoreError;
 use serde_json::{Value, json};
 

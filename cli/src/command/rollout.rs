@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
+use plimsoll::internal::BuildStatus;
 use plimsoll::query::{Query, ReadMode};
-use plimsoll::runtime::{BuildStatus, ReplicaStatus};
-use plimsoll_engine::internal::builds::Active;
+use plimsoll::runtime::ReplicaStatus;
+use plimsoll_core::thunk::build::Active;
 
 type Builds = BTreeMap<NodeId, BuildStatus>;
 

@@ -13,9 +13,10 @@ use plimsoll::schedule::FAILURES;
 use plimsoll::table::catalog::{self, TABLES, TableState};
 use plimsoll::thunk::Registry;
 use plimsoll_core::codec::{Annexed, Datum, decode_value};
+use plimsoll_core::feed::access::feeds;
+use plimsoll_core::table::own::has_failed;
 use plimsoll_core::table::{KeyType, name_in, range_of};
-use plimsoll_engine::internal::feeds::{FeedLag, feeds, lags};
-use plimsoll_engine::internal::has_failed;
+use plimsoll_engine::client::consumer::lag::{FeedLag, lags};
 use serde_json::{Value as Json, json};
 use tokio::time::timeout;
 

@@ -5,7 +5,8 @@ use std::io::{IsTerminal, stdout};
 
 use plimsoll::thunk::Registry;
 use plimsoll::time::Hlc;
-use plimsoll_engine::internal::schema::{Interface, Type};
+use plimsoll_core::thunk::interface::Interface;
+use plimsoll_core::thunk::schema::types::Type;
 use serde_json::Value as Json;
 
 use crate::ask::shown::json_line;

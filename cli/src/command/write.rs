@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use plimsoll::Plimsoll;
+use plimsoll::internal::text;
 use plimsoll::limits::{EVALUATION_COST_MAX, RECORD_BYTES_MAX, VALUE_BYTES_MAX};
 use plimsoll::runtime::Committed;
-use plimsoll::text;
 use plimsoll::thunk::{Delete, DeleteRange, Gave, Operation, Operations, Operator, Put, Written};
-use plimsoll_engine::internal::Administer;
+use plimsoll_core::thunk::administer::Administer;
 use plimsoll_http::typed::Typed;
 use serde_json::{Map, Value, json};
 

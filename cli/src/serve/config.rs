@@ -246,8 +246,8 @@ pub(crate) struct Config {
 
 fn read(path: &Path) -> Result<File, Failure> {
     let shown = path.display();
-    let text =
-        plimsoll::text::read(path).map_err(|error| Failure::Usage(format!("{shown}: cannot be read: {error}")))?;
+    let text = plimsoll::internal::text::read(path)
+        .map_err(|error| Failure::Usage(format!("{shown}: cannot be read: {error}")))?;
     let mut file: File = toml::from_str(&text).map_err(|error| Failure::Usage(format!("{shown}: {error}")))?;
     // Paths in a file are relative to the folder of the file.
     let beside = path.parent().unwrap_or(Path::new(""));

@@ -19,7 +19,7 @@ pub(crate) struct TokenFile {
 impl TokenFile {
     /// A file without tokens is valid, because otherwise the last one could not be revoked.
     pub(super) fn read(path: &Path) -> Result<Self, String> {
-        let text = plimsoll::text::read(path).map_err(|error| format!("cannot be read: {error}"))?;
+        let text = plimsoll::internal::text::read(path).map_err(|error| format!("cannot be read: {error}"))?;
         check_not_spent(path, text.as_bytes())?;
         let tokens = match text.parse::<Tokens>() {
             Err(InvalidTokens::None) => None,

@@ -29,6 +29,7 @@ impl NodeId {
     /// A binary search for this node in a list that ascends by node. It first tries the places
     /// that the node has if at most one number before it is missing.
     #[inline]
+    #[doc(hidden)]
     pub fn find_in<T>(self, list: &[T], node_of: impl Fn(&T) -> Self) -> Result<usize, usize> {
         let Some(first) = list.first() else { return Err(0) };
         let likely = self.0.wrapping_sub(node_of(first).0) as usize;
@@ -210,6 +211,7 @@ impl TransactionId {
     /// `unix_millis` are the milliseconds since the Unix epoch. `random` are bytes of good entropy;
     /// in a simulation they come from the seeded stream. The time in the id decides when it is
     /// refused as expired, see [`TransactionId::unix_millis`].
+    #[inline]
     pub fn from_parts(unix_millis: u64, random: [u8; 10]) -> Self {
         Self(
             uuid::Builder::from_unix_timestamp_millis(unix_millis, &random)

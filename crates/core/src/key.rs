@@ -34,14 +34,6 @@ pub struct Value(ByteString);
 pub struct Key(Value);
 
 impl Value {
-    #[inline(always)]
-    pub fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    /// Up to so many bytes lie in place and need no allocation.
-    pub const SHORT_BYTES: usize = string::SHORT_BYTES;
-
     /// The value with these bytes, which are copied.
     pub fn new(bytes: impl AsRef<[u8]>) -> Self {
         Self(ByteString::new(bytes.as_ref()))
@@ -68,22 +60,23 @@ impl Value {
     }
 }
 
-impl Key {
+#[doc(hidden)]
+impl Value {
     #[inline(always)]
+    #[allow(clippy::len_without_is_empty, reason = "only sizes are added up")]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
+    /// Up to so many bytes lie in place and need no allocation.
+    pub const SHORT_BYTES: usize = string::SHORT_BYTES;
+}
+
+impl Key {
     /// The key with these bytes, which are copied.
     #[inline]
     pub fn new(bytes: impl AsRef<[u8]>) -> Self {
         Self(Value::new(bytes))
-    }
-
-    /// See [`Value::joined`].
-    #[inline]
-    pub fn joined<const N: usize>(parts: [&[u8]; N]) -> Self {
-        Self(Value::joined(parts))
     }
 
     /// The bytes. Their order is the order of keys.
@@ -96,6 +89,21 @@ impl Key {
     #[must_use]
     pub fn next(&self) -> Self {
         Self::joined([self.as_bytes(), &[0]])
+    }
+}
+
+#[doc(hidden)]
+impl Key {
+    #[inline(always)]
+    #[allow(clippy::len_without_is_empty, reason = "only sizes are added up")]
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// See [`Value::joined`].
+    #[inline]
+    pub fn joined<const N: usize>(parts: [&[u8]; N]) -> Self {
+        Self(Value::joined(parts))
     }
 }
 
@@ -327,6 +335,24 @@ impl KeyRange {
         }
     }
 
+    /// The range without the keys that belong to Plimsoll.
+    #[must_use]
+    pub fn of_users(&self) -> Self {
+        let is_below = |end: &Key| end.as_bytes() <= &SYSTEM_PREFIX[..];
+        match &self.end {
+            Some(end) if is_below(end) => self.clone(),
+            _ => Self::new(self.start.clone(), Key::new(SYSTEM_PREFIX)),
+        }
+    }
+
+    /// Whether no key lies in the range.
+    pub fn is_empty(&self) -> bool {
+        self.end.as_ref().is_some_and(|end| *end <= self.start)
+    }
+}
+
+#[doc(hidden)]
+impl KeyRange {
     /// The part that a scan has passed once it has found `last`.
     pub fn through(&self, last: &Key, direction: Direction) -> Self {
         match direction {
@@ -361,21 +387,6 @@ impl KeyRange {
         } else {
             (high, low)
         })
-    }
-
-    /// The range without the keys that belong to Plimsoll.
-    #[must_use]
-    pub fn of_users(&self) -> Self {
-        let is_below = |end: &Key| end.as_bytes() <= &SYSTEM_PREFIX[..];
-        match &self.end {
-            Some(end) if is_below(end) => self.clone(),
-            _ => Self::new(self.start.clone(), Key::new(SYSTEM_PREFIX)),
-        }
-    }
-
-    /// Whether no key lies in the range.
-    pub fn is_empty(&self) -> bool {
-        self.end.as_ref().is_some_and(|end| *end <= self.start)
     }
 
     /// Its key, if it has room for exactly one.

@@ -64,6 +64,7 @@ impl Row {
     }
 
     /// How far the node durably holds the stream of `coordinator`.
+    #[inline]
     pub fn position(&self, coordinator: NodeId) -> Hlc {
         self.place(coordinator)
             .map_or(Hlc::ZERO, |place| self.positions[place].1)
@@ -157,6 +158,7 @@ impl Matrix {
     }
 
     /// The highest bound for which any node is known to wait.
+    #[inline]
     pub fn wanted(&self) -> Hlc {
         self.rows.iter().map(|row| row.wanted).max().unwrap_or_default()
     }
@@ -185,6 +187,7 @@ impl Matrix {
     }
 
     /// The place of the row of `node`, or the place where it would have to be.
+    #[inline]
     fn place(&self, node: NodeId) -> Result<usize, usize> {
         node.find_in(&self.rows, |row| row.node)
     }

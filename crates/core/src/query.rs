@@ -128,6 +128,7 @@ impl Query {
     /// Returns what is left to read behind a page. `end` must be the end of a page of this query.
     /// Any other end leaves nothing, or a wrong part of the query.
     #[must_use]
+    #[doc(hidden)]
     pub fn behind(&self, end: &PageEnd) -> Self {
         let keys = self.keys.get(end.keys..).unwrap_or_default().to_vec();
         let mut ranges = self.ranges.get(end.ranges..).unwrap_or_default().to_vec();

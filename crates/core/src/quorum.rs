@@ -8,6 +8,7 @@
 /// # Panics
 ///
 /// Panics for no members: an epoch without members cannot exist.
+#[inline]
 pub const fn majority(members: usize) -> usize {
     assert!(members > 0, "an epoch has at least one member");
     members / 2 + 1

@@ -1,12 +1,5 @@
 //! Transactions that run at a later time.
-//!
-//! A thunk adds a job with [`schedule`](crate::thunk::Evaluation::schedule) or
-//! [`schedule_every`](crate::thunk::Evaluation::schedule_every), and removes one with
-//! [`cancel`](crate::thunk::Evaluation::cancel). The tables here show the jobs that wait and those
-//! that have failed. Read and watch them like any other, but change jobs only through those
-//! methods. `guide::scheduling` has examples.
 
-#[doc(hidden)]
 pub use crate::thunk::job::Summary;
 pub use crate::thunk::job::{Failure, Job, JobId};
 

@@ -71,17 +71,6 @@ impl Hlc {
         self.0 & ((1 << COUNTER_BITS) - 1)
     }
 
-    /// The milliseconds since the start of 2024, and the counter, which is mostly small.
-    pub const fn parts(self) -> (u64, u64) {
-        (self.0 >> COUNTER_BITS, self.counter())
-    }
-
-    /// The value with these [parts](Hlc::parts). `None` if one of them is too large.
-    pub fn from_parts(millis: u64, counter: u64) -> Option<Self> {
-        let value = Self(millis << COUNTER_BITS | counter);
-        (value.parts() == (millis, counter)).then_some(value)
-    }
-
     /// The value just above. [`Hlc::MAX`] stays as it is.
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
@@ -100,6 +89,20 @@ impl Hlc {
     /// The value this much earlier, with the same counter; at least [`Hlc::ZERO`].
     pub const fn minus(self, duration: Duration) -> Self {
         Self(self.0.saturating_sub(bits_of_millis(duration.as_millis())))
+    }
+}
+
+#[doc(hidden)]
+impl Hlc {
+    /// The milliseconds since the start of 2024, and the counter, which is mostly small.
+    pub const fn parts(self) -> (u64, u64) {
+        (self.0 >> COUNTER_BITS, self.counter())
+    }
+
+    /// The value with these [parts](Hlc::parts). `None` if one of them is too large.
+    pub fn from_parts(millis: u64, counter: u64) -> Option<Self> {
+        let value = Self(millis << COUNTER_BITS | counter);
+        (value.parts() == (millis, counter)).then_some(value)
     }
 }
 
@@ -173,6 +176,7 @@ impl Timestamp {
     }
 
     /// The highest timestamp below this one.
+    #[doc(hidden)]
     pub fn prev(self) -> Self {
         match self.node.number().checked_sub(1).map(NodeId::new) {
             Some(node) => Self { node, ..self },
@@ -316,6 +320,7 @@ impl HybridClock {
     }
 
     /// The last value issued or observed.
+    #[inline]
     pub fn last(&self) -> Hlc {
         Hlc(self.generator.timestamp().as_u64())
     }

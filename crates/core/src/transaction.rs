@@ -24,7 +24,6 @@ use crate::time::{Hlc, Timestamp};
 
 /// The target in the log of what happens to single transactions. Every event has the `id`, so a
 /// transaction can be followed over all nodes.
-#[doc(hidden)]
 pub const LOG_TARGET: &str = "plimsoll::transaction";
 
 /// The name of the thunk in nearly every record.
@@ -53,6 +52,7 @@ impl ThunkName<'_> {
     }
 }
 
+#[doc(hidden)]
 impl ThunkId {
     #[inline(always)]
     pub fn borrowed(&self) -> ThunkName<'_> {
@@ -322,7 +322,7 @@ pub enum Abort {
         limit: u64,
     },
     /// No replica could evaluate the transaction. The cluster skipped it because it crashed the
-    /// nodes, an operator [did so](crate::protocol::Change::Skip), or its thunk was removed from
+    /// nodes, an operator did so, or its thunk was removed from
     /// the program before it was evaluated.
     #[error("the transaction was skipped because no replica could evaluate it; it had no effect")]
     Skipped,
@@ -389,14 +389,6 @@ fn named(keys: &[Key]) -> String {
 }
 
 impl Abort {
-    /// The end of a record that needed a key which it had not claimed.
-    pub fn unclaimed(key: Key) -> Self {
-        Self::Void {
-            index: None,
-            unclaimed: Some(key),
-        }
-    }
-
     /// The refusal of a thunk for a reason of its own type. The caller gets the reason back through
     /// [`reason`](Abort::reason) and `SubmitError::reason`.
     /// No part of the transaction takes effect.
@@ -455,6 +447,17 @@ impl Abort {
         };
         let (reason, text) = (Value::new(codec::unlabelled(reason)?), text.clone());
         Some(Self::Declined { text, reason })
+    }
+}
+
+#[doc(hidden)]
+impl Abort {
+    /// The end of a record that needed a key which it had not claimed.
+    pub fn unclaimed(key: Key) -> Self {
+        Self::Void {
+            index: None,
+            unclaimed: Some(key),
+        }
     }
 
     /// Whether this ends only one attempt of a staged transaction, or of

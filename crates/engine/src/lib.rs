@@ -8,7 +8,6 @@
 pub mod client;
 pub mod engine;
 pub mod executor;
-pub mod internal;
 mod legacy;
 pub mod replica;
 #[cfg(test)]

@@ -68,7 +68,7 @@ impl Acceptor {
     /// # Errors
     ///
     /// The member has promised a higher ballot.
-    pub fn check_ballot(&self, ballot: Ballot) -> Result<(), Outbid> {
+    pub(crate) fn check_ballot(&self, ballot: Ballot) -> Result<(), Outbid> {
         if ballot < self.promised {
             Err(Outbid(self.promised))
         } else {
@@ -77,7 +77,7 @@ impl Acceptor {
     }
 
     /// Whether `ballot` was accepted, and no higher one since.
-    pub fn has_accepted(&self, ballot: Ballot) -> bool {
+    pub(crate) fn has_accepted(&self, ballot: Ballot) -> bool {
         self.accepted.as_ref().is_some_and(|(accepted, _)| *accepted == ballot)
     }
 

@@ -73,7 +73,7 @@ impl Membership {
     }
 
     /// All nodes that store data or issue timestamps, without `node`, ascending.
-    pub fn peers_of(&self, node: NodeId) -> Vec<NodeId> {
+    pub(crate) fn peers_of(&self, node: NodeId) -> Vec<NodeId> {
         let mut peers: Vec<NodeId> = self.members.iter().chain(&self.coordinators).copied().collect();
         peers.sort_unstable();
         peers.dedup();
@@ -195,6 +195,7 @@ impl Profile {
 
     /// How long to wait before the next attempt, after `failed` attempts in a row: `first`, doubled
     /// each time, up to `retransmit_max`.
+    #[doc(hidden)]
     pub fn wait_after(&self, first: Duration, failed: u32) -> Duration {
         // More doublings could overflow, and would exceed the bound anyway.
         const DOUBLINGS_MAX: u32 = 6;

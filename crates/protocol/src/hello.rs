@@ -30,14 +30,14 @@ impl Chain {
 
     /// The history of the first epoch, which holds the founding of the cluster and its first
     /// members.
-    pub fn of_genesis(genesis: GenesisId, first: &Membership) -> Self {
+    pub(crate) fn of_genesis(genesis: GenesisId, first: &Membership) -> Self {
         Self::hashed(&(genesis, &first.members, &first.coordinators))
     }
 
     /// The history of the epoch that `decree` begins. `self` must be the history of the epoch that
     /// it ends.
     #[must_use]
-    pub fn followed_by(self, decree: &Decree) -> Self {
+    pub(crate) fn followed_by(self, decree: &Decree) -> Self {
         Self::hashed(&(self, decree))
     }
 
@@ -187,12 +187,12 @@ pub enum Unwelcome {
 
 impl Unwelcome {
     /// Whether the node that refuses belongs to the same cluster.
-    pub fn is_of_one_cluster(&self) -> bool {
+    pub(crate) fn is_of_one_cluster(&self) -> bool {
         !matches!(self, Self::Genesis { .. })
     }
 
     /// Whether another process runs on the same storage, so that this one must stop.
-    pub fn is_of_two_processes(&self) -> bool {
+    pub(crate) fn is_of_two_processes(&self) -> bool {
         matches!(self, Self::Superseded { .. } | Self::Twice)
     }
 }

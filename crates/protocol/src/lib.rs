@@ -344,6 +344,7 @@ impl LogEntry {
     }
 
     /// The records in the entry, of whichever group.
+    #[inline]
     pub fn records(&self) -> &[Arc<Record>] {
         match self {
             Self::Records { records, .. } => records,
@@ -402,6 +403,7 @@ pub enum Reply {
     Unknown(Doubt),
 }
 
+#[doc(hidden)]
 impl Refusal {
     pub fn overloaded(what: &'static str, limit: usize) -> Self {
         let what = what.into();

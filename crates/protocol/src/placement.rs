@@ -30,6 +30,7 @@ pub enum Placement {
     Seated(Arc<Seating>),
 }
 
+#[doc(hidden)]
 impl Placement {
     /// The nodes that should coordinate. `able` are those that can, and `current` are those that do
     /// now.
@@ -46,7 +47,6 @@ impl Placement {
     }
 
     /// The zones and groups of the members, if they have any.
-    #[doc(hidden)]
     pub fn seating(&self) -> Option<&Arc<Seating>> {
         match self {
             Self::Seated(seating) => Some(seating),

@@ -207,7 +207,7 @@ impl Recovered {
         found.is_some_and(|found| found.holds == Some(true) && found.highest_covered() == Hlc::ZERO)
     }
 
-    /// [`Recovered::lowest_covered`] of each group that has entries.
+    /// `Recovered::lowest_covered` of each group that has entries.
     pub fn lowest_covered_by_group(&self) -> BTreeMap<GroupId, Hlc> {
         let groups = self.groups.iter().chain([(&GroupId::ROOT, self)]);
         groups.map(|(group, found)| (*group, found.lowest_covered())).into_map()
@@ -379,5 +379,15 @@ impl Recovered {
         let records = self.streams.get(&(epoch, coordinator)).map_or(&[][..], Vec::as_slice);
         let held = self.held.get(&(epoch, coordinator)).copied().unwrap_or_default();
         (records, records.last().map_or(held, |last| held.max(last.hlc)))
+    }
+
+    /// Records up to this bound may have been run by a node that is no member any more.
+    pub fn last_leave(&self, first_members: &[NodeId]) -> Hlc {
+        let before = std::iter::once(first_members).chain(self.decrees().map(|decree| &decree.members[..]));
+        let leaves = self
+            .decrees()
+            .zip(before)
+            .filter(|(decree, before)| before.iter().any(|node| !decree.members.contains(node)));
+        leaves.last().map_or(Hlc::ZERO, |(decree, _)| decree.start)
     }
 }

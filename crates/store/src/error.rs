@@ -98,9 +98,9 @@ fn folder_of(file: &str) -> &str {
     file.rsplit_once('/').map_or(".", |(folder, _)| folder)
 }
 
+#[doc(hidden)]
 impl StoreError {
     /// The error for what a medium reports about a file of this disk.
-    #[doc(hidden)]
     pub fn of_medium(disk: &dyn Disk, name: &str, action: &'static str, error: io::Error) -> Self {
         Self::of_file(format!("{}/{name}", disk.path()), action, error)
     }

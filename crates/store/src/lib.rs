@@ -31,7 +31,6 @@ pub use memory::{MemoryLog, MemoryVersions};
 pub use outcomes::OutcomeTable;
 pub use plimsoll_core::thunk::Portion;
 #[cfg(feature = "fuzzing")]
-#[doc(hidden)]
 pub use runs::fuzzing;
 pub use sizes::TableSizes;
 pub use space::Space;
@@ -118,7 +117,6 @@ pub trait Versions: History {
 
     /// The same, but it may pass over any rows that have expired at this time, as if they were
     /// deleted.
-    #[doc(hidden)]
     fn portion_skipping(
         &self,
         range: &KeyRange,

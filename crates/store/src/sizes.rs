@@ -29,6 +29,19 @@ impl TableSizes {
         }
     }
 
+    /// The largest of them, as many as `count`, with their bytes. The largest is first. Rows that
+    /// are of no table have no name.
+    pub fn largest<'a>(&'a self, count: usize) -> Vec<(Option<&'a str>, u64)> {
+        let mut sizes: Vec<_> = self.0.iter().collect();
+        sizes.sort_by_key(|(_, bytes)| Reverse(**bytes));
+        let named = |table: &'a String| Some(table.as_str()).filter(|table| !table.is_empty());
+        let largest = sizes.into_iter().take(count);
+        largest.map(|(table, bytes)| (named(table), *bytes)).collect()
+    }
+}
+
+#[doc(hidden)]
+impl TableSizes {
     /// Adds the sizes of another file.
     pub fn join(&mut self, other: &Self) {
         for (table, bytes) in &other.0 {
@@ -39,15 +52,5 @@ impl TableSizes {
     /// The bytes of all tables.
     pub fn total(&self) -> u64 {
         self.0.values().sum()
-    }
-
-    /// The largest of them, as many as `count`, with their bytes. The largest is first. Rows that
-    /// are of no table have no name.
-    pub fn largest<'a>(&'a self, count: usize) -> Vec<(Option<&'a str>, u64)> {
-        let mut sizes: Vec<_> = self.0.iter().collect();
-        sizes.sort_by_key(|(_, bytes)| Reverse(**bytes));
-        let named = |table: &'a String| Some(table.as_str()).filter(|table| !table.is_empty());
-        let largest = sizes.into_iter().take(count);
-        largest.map(|(table, bytes)| (named(table), *bytes)).collect()
     }
 }

@@ -10,7 +10,6 @@ use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::{ThunkId, Versioned};
 use plimsoll_core::thunk::{Portion, Put, Registry, View};
 use plimsoll_engine::client::admit;
-use plimsoll_engine::internal::figures;
 
 thread_local! {
     static NOW: Cell<Duration> = const { Cell::new(Duration::ZERO) };
@@ -38,7 +37,7 @@ impl View for Empty {
 /// The reported milliseconds of 8,000 runs that take these times in turn, and the reads of the clock.
 fn measured(micros: &[u64]) -> (u128, u32) {
     let mut registry = Registry::new();
-    figures::measure(&mut registry, || {
+    registry.measure_by(|| {
         CLOCK_READS.set(CLOCK_READS.get() + 1);
         NOW.get()
     });
@@ -48,7 +47,7 @@ fn measured(micros: &[u64]) -> (u128, u32) {
         let call = admit(&registry, Plimsoll::new_id(), ThunkId::of::<Spend>(), arguments).unwrap();
         registry.evaluate(&call, Timestamp::last_at(Hlc::ZERO), &Empty).unwrap();
     }
-    (figures::of(&registry)[0].time.as_millis(), CLOCK_READS.take())
+    (registry.figures()[0].time.as_millis(), CLOCK_READS.take())
 }
 
 #[test]
@@ -86,7 +85,7 @@ async fn each_call_counts_once_however_often_it_runs() {
     for (times, succeeds) in [(1, true), (9, true), (999, false)] {
         assert_eq!(database.query(&reread(times)).await.is_ok(), succeeds);
     }
-    let all = figures::of(&database.registry());
+    let all = database.registry().figures();
     let counts = Vec::from_iter(all.iter().map(|one| (one.calls, one.aborts, one.is_costly())));
     assert_eq!(counts, [(30, 0, false), (3, 1, true)]);
     database.shutdown().await;

@@ -20,6 +20,7 @@ mod decrees;
 mod groups;
 mod observer;
 mod order;
+pub mod placement;
 mod seen;
 mod stability;
 mod streams;

@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use plimsoll_core::id::NodeId;
 use plimsoll_core::time::Hlc;
-use plimsoll_engine::internal::reads::testimony_of;
 
 use crate::history::History;
 use crate::host::Host;
@@ -31,7 +30,7 @@ impl Understated {
         seen.insert(Seen::Snapshot(history.settled_upto));
         hosts
             .iter()
-            .filter_map(|host| testimony_of(host.node.as_ref()?))
+            .filter_map(|host| host.node.as_ref()?.own_testimony())
             .any(|testimony| {
                 let mut missed = seen.iter().filter(|seen| match **seen {
                     Seen::Record(at) => testimony.present.records < at,

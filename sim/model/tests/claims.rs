@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use plimsoll_core::groups::steering::claim;
 use plimsoll_core::groups::{Given, GroupId, GroupMap, Layout, Route};
 use plimsoll_core::handoff::Batch;
 use plimsoll_core::id::{NodeId, TransactionId};
@@ -17,7 +18,6 @@ use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Abort, Footprint, Outcome, Record, Settlement, ThunkId, Transaction};
 use plimsoll_engine::client::{admit_call, admit_dry_run, arguments};
 use plimsoll_engine::executor::{Participant, SerialExecutor};
-use plimsoll_engine::internal::groups::claim;
 use plimsoll_store::{MemoryVersions, Versions};
 use serde::{Deserialize, Serialize};
 

@@ -10,10 +10,10 @@ use std::time::Duration;
 use plimsoll_core::id::NodeId;
 use plimsoll_core::query::ReadMode;
 use plimsoll_core::time::{Hlc, Monotonic};
-use plimsoll_engine::internal::client::{
+use plimsoll_engine::client::quorum_read::{
     Candidate, Dated, QuorumRead, ReadBug, Step, Verdict, Witnesses, testified_mode,
 };
-use plimsoll_engine::internal::reads::{Present, Testimony};
+use plimsoll_protocol::node::witness::{Present, Testimony};
 
 const WRITE: Hlc = Hlc::from_bits(10);
 const EXPIRY: Hlc = Hlc::from_bits(20);

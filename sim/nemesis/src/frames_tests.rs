@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use plimsoll::id::{ClusterId, Epoch, NodeId};
-use plimsoll::net::{Authority, Bounds, Credentials, Endpoint, Peers, Service};
+use plimsoll::internal::{Endpoint, Peers, Service};
+use plimsoll::net::{Authority, Bounds, Credentials};
 use plimsoll::time::Hlc;
 use plimsoll_protocol::message::{Append, Message};
 use plimsoll_workload::random::Seed;

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use plimsoll::query::ReadMode;
+use plimsoll_core::groups::steering::destination;
 use plimsoll_core::thunk::Wrapped;
 use plimsoll_engine::client::admit_call;
-use plimsoll_engine::internal::groups::destination;
 use plimsoll_workload::history::function;
 
 use super::doubt::{Request, Told, told};

@@ -147,7 +147,7 @@ fn json(value: &impl serde::Serialize) -> String {
 }
 
 fn read(path: &Path) -> Result<Measurements, String> {
-    let text = plimsoll::text::read(path).map_err(|error| format!("cannot be read: {error}"))?;
+    let text = plimsoll::internal::text::read(path).map_err(|error| format!("cannot be read: {error}"))?;
     serde_json::from_str(&text).map_err(|error| format!("is not a measurements file: {error}; choose a new file"))
 }
 

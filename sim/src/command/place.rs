@@ -43,7 +43,7 @@ pub(crate) struct PlaceArguments {
 /// Finds the best regions and prints them. Returns the exit status.
 pub(crate) fn place(arguments: &PlaceArguments) -> u8 {
     let file = arguments.clients.display();
-    let read = plimsoll::text::read(&arguments.clients).map_err(|error| format!("cannot be read: {error}"));
+    let read = plimsoll::internal::text::read(&arguments.clients).map_err(|error| format!("cannot be read: {error}"));
     let wish = read.and_then(|text| toml::from_str::<Wish>(&text).map_err(|error| error.to_string()));
     let (proposals, trials) = match wish.and_then(|wish| search(arguments, &wish)) {
         Ok(found) => found,

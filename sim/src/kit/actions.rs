@@ -12,10 +12,11 @@ use plimsoll::query::ReadMode;
 use plimsoll::schedule::JOBS;
 use plimsoll::thunk::{RESERVED_PREFIX, Registry};
 use plimsoll::transaction::ThunkId;
+use plimsoll_core::action::attempt::{Lease, Report};
+use plimsoll_core::action::steps::{Step, Terms};
+use plimsoll_core::thunk::job::ACTION_PREFIX;
 use plimsoll_core::time::Monotonic;
-use plimsoll_engine::internal::actions::{
-    ACTION_PREFIX, Lease, Look, Report, Setback, Step, Survey, Task, Terms, Ticket, Worker,
-};
+use plimsoll_engine::client::worker::{Look, Setback, Survey, Task, Ticket, Worker};
 use plimsoll_workload::history::MicroOperation;
 use plimsoll_workload::random::Stream;
 

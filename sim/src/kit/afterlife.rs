@@ -7,10 +7,9 @@ use std::rc::Rc;
 use plimsoll::groups::GroupMap;
 use plimsoll::key::{Key, Value};
 use plimsoll::time::Timestamp;
+use plimsoll_core::thunk::administer::Administer;
 use plimsoll_core::thunk::{Registry, Restoring};
-use plimsoll_engine::internal::Administer;
-use plimsoll_engine::internal::builds::build_of;
-use plimsoll_engine::internal::restores::IMPORTING;
+use plimsoll_engine::engine::restores::IMPORTING;
 use plimsoll_workload::random::Seed;
 
 use super::replay::{Outcomes, Replay};
@@ -66,7 +65,7 @@ pub(super) fn backups(replay: &Replay<'_>, outcomes: &Outcomes) -> Vec<Entries> 
     let first = tables(&replay.registries[0]);
     let is_alike = |build| {
         let mut registries = replay.registries.iter();
-        registries.any(|registry| build_of(registry) == Some(build) && tables(registry) == first)
+        registries.any(|registry| registry.build() == Some(build) && tables(registry) == first)
     };
     let fits = |sight: &&Sight| {
         let switch = outcomes.switches.iter().rfind(|(switched, _)| *switched <= sight.at);

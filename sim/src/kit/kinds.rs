@@ -9,9 +9,9 @@ use plimsoll::key::Value;
 use plimsoll::table::Definition;
 use plimsoll::transaction::Outcome;
 use plimsoll::transaction::ThunkId;
+use plimsoll_core::action::steps::StepOf;
 use plimsoll_core::codec;
 use plimsoll_core::thunk::{Registry, Thunk, Wrapped, unwrapped};
-use plimsoll_engine::internal::actions::StepOf;
 
 use super::words::{Tables, in_words};
 

@@ -38,8 +38,8 @@ use plimsoll::table::{Definition, Table, TableKey};
 use plimsoll::thunk::{Registry, Thunk};
 use plimsoll::transaction::{Abort, ThunkId};
 use plimsoll::{Stage, Staging};
+use plimsoll_core::action::steps::StepOf;
 use plimsoll_engine::client::arguments;
-use plimsoll_engine::internal::actions::StepOf;
 use plimsoll_workload::check::Verdict;
 use serde::de::DeserializeOwned;
 

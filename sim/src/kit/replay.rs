@@ -20,13 +20,13 @@ use plimsoll::limits::{ID_AHEAD_MAX, OUTCOME_WINDOW};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::{Abort, Outcome, ThunkId, Versioned};
 use plimsoll_core::codec::decode_plain;
+use plimsoll_core::codec::value::annex::is_expired_row;
 use plimsoll_core::groups::{GroupId, Layout, Route};
+use plimsoll_core::record::stamp;
+use plimsoll_core::thunk::build::{Active, Build, active_in};
 use plimsoll_core::thunk::{DeleteRange, Effects, Portion, Registry, View as _, unwrapped};
 use plimsoll_core::transaction::Transaction;
 use plimsoll_engine::client::admit;
-use plimsoll_engine::internal::builds::{self, Active, Build};
-use plimsoll_engine::internal::groups::map_at;
-use plimsoll_engine::internal::{is_expired_row, stamp};
 use plimsoll_workload::check::ReplicaTrace;
 
 use super::invariant::Invariants;
@@ -149,7 +149,7 @@ impl Replay<'_> {
             return Some(GroupId::FIRST);
         };
         let transaction = self.admitted((at, id), thunk, arguments).ok()?;
-        Some(Route::of(&transaction, map_at(layout, at.hlc)).home)
+        Some(Route::of(&transaction, layout.at(at.hlc).map()).home)
     }
 
     /// The transaction as its coordinator has logged it.
@@ -167,7 +167,7 @@ impl Replay<'_> {
         stamp(&mut transaction);
         if let Some(layout) = self.layout {
             layout.mark(&mut transaction);
-            plimsoll_engine::internal::groups::mark_home(layout, &mut transaction);
+            plimsoll_core::groups::steering::mark_home(layout, &mut transaction);
         }
         Ok(transaction)
     }
@@ -221,21 +221,18 @@ impl Replay<'_> {
                     let is_call = !is_switch(&transaction);
                     if build.is_some()
                         && is_call
-                        && builds::active_in(replayed).is_some_and(|active| Some(active.build) != build)
+                        && active_in(replayed).is_some_and(|active| Some(active.build) != build)
                     {
                         return Err("its build was not active (R-1)".to_owned());
                     }
-                    let registry = self
-                        .registries
-                        .iter()
-                        .find(|registry| builds::build_of(registry) == build);
+                    let registry = self.registries.iter().find(|registry| registry.build() == build);
                     let evaluated = registry.unwrap_or(&self.registries[0]).evaluate(
                         &transaction,
                         at,
                         &Watched {
                             view: replayed,
                             reads,
-                            map: self.layout.map(|layout| map_at(layout, at.hlc)),
+                            map: self.layout.map(|layout| layout.at(at.hlc).map()),
                         },
                     );
                     evaluated.map_err(|error| error.to_string())

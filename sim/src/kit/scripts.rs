@@ -11,6 +11,8 @@ use plimsoll::key::Value;
 use plimsoll::query::ReadMode;
 use plimsoll::transaction::{Abort, ThunkId};
 use plimsoll::{Stage, Staging};
+use plimsoll_core::action::steps::Step;
+use plimsoll_core::thunk::called::Called;
 use plimsoll_core::thunk::{Registry, Thunk, unwrapped};
 use plimsoll_engine::client::admit_call;
 use plimsoll_workload::history::MicroOperation;
@@ -22,8 +24,6 @@ use super::memory::Memory;
 use super::seen::{Seen, Sight, Submitted, entries_of, everything};
 use super::timetable::Departure;
 use crate::client::{Ask, Ending, Event, Next, Noted, Reply, Script, Scripts, StagedScript, Turn, new_id};
-use plimsoll_engine::internal::actions::Step;
-use plimsoll_engine::internal::builds::Called;
 
 /// How long a client rests that has nothing to submit, in microseconds.
 const REST_US: u64 = 50_000;

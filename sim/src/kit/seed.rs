@@ -9,8 +9,11 @@ use std::sync::Arc;
 
 use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_core::groups::implied::implied_rules;
+use plimsoll_core::thunk::build::Build;
 use plimsoll_core::thunk::unwrapped;
 use plimsoll_core::transaction::{Abort, Outcome, ThunkId, Transaction};
+use plimsoll_invariants::placement::has_wrong_home;
 use plimsoll_workload::check::{self, Checks, Verdict, Violation};
 use plimsoll_workload::random::Seed;
 
@@ -40,8 +43,6 @@ use crate::world::stalls::Stall;
 use crate::world::subscriber::Neighbours;
 use crate::world::{Content, Release, World};
 use crate::world::{divergence, is_of_nodes};
-use plimsoll_engine::internal::builds::{Build, set_build};
-use plimsoll_engine::internal::groups::{has_wrong_home, implied_rules};
 
 /// The result of one run.
 #[derive(Default)]
@@ -150,7 +151,7 @@ impl Kit {
                 registry.query::<Neighbours>().expect("its name is free");
             }
             if self.has_builds() {
-                set_build(&mut registry, number);
+                registry.set_build(number);
             }
             Arc::new(registry)
         };

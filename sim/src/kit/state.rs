@@ -8,9 +8,9 @@ use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Versioned;
 use plimsoll_core::codec;
+use plimsoll_core::codec::value::annex::is_expired_row;
 use plimsoll_core::groups::{GroupId, GroupMap};
 use plimsoll_core::thunk::{Direction, Portion, View};
-use plimsoll_engine::internal::is_expired_row;
 use serde::de::DeserializeOwned;
 
 /// Every key with its value.

@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use plimsoll::text;
+use plimsoll::internal::text;
 
 use super::WorldConfig;
 use crate::delays::{GivenDelays, between};

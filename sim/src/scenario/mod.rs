@@ -85,7 +85,7 @@ impl Scenario {
     /// The file cannot be read, or is no valid scenario: see [`Scenario::parse`].
     pub fn load(path: &Path, settings: &[String]) -> Result<Self, ScenarioError> {
         let file = path.display().to_string();
-        match plimsoll::text::read(path) {
+        match plimsoll::internal::text::read(path) {
             Ok(text) => Self::parse(&file, &text, settings),
             Err(error) => Err(ScenarioError {
                 problems: vec![Problem {
@@ -151,6 +151,7 @@ impl Scenario {
     /// # Errors
     ///
     /// The error has every problem, each with its key but without a line.
+    #[doc(hidden)]
     pub fn check(&self) -> Result<Topology, Vec<Problem>> {
         validate::validate(self)
     }

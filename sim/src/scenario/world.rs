@@ -85,6 +85,7 @@ pub enum InvariantsConfig {
 
 impl InvariantsConfig {
     /// The name of this option in the core.
+    #[doc(hidden)]
     pub fn resolve(self) -> Thoroughness {
         match self {
             Self::Cheap => Thoroughness::Cheap,

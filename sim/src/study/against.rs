@@ -58,7 +58,7 @@ impl Earlier {
     /// The file cannot be read, is not of a study, or is of one with other columns.
     pub fn load(path: &Path, columns: &[String]) -> Result<Self, String> {
         let name = path.display();
-        let text = plimsoll::text::read(path).map_err(|error| format!("{name} cannot be read: {error}"))?;
+        let text = plimsoll::internal::text::read(path).map_err(|error| format!("{name} cannot be read: {error}"))?;
         let earlier: Self = serde_json::from_str(&text)
             .map_err(|error| format!("{name} is not what `plimsoll-sim study --json` writes: {error}"))?;
         match earlier.columns == columns {

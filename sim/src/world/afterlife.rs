@@ -15,7 +15,7 @@ use plimsoll::key::{Direction, Key, KeyRange};
 use plimsoll::thunk::Registry;
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Versioned;
-use plimsoll_engine::internal::rebuild::{
+use plimsoll_engine::replica::rebuild::{
     Division, Executable, Gathered, RebuildError, Source, Sources, Workspace, check_divisible, divide, gather,
 };
 use plimsoll_engine::replica::{DiskState, ReplicaState, StateOptions};

@@ -10,11 +10,12 @@ use std::rc::Rc;
 use plimsoll::key::{Key, Value};
 use plimsoll::thunk::{Delete, Put};
 use plimsoll::time::Hlc;
+use plimsoll_core::codec::value::annex::{is_expired_row, plain_at};
+use plimsoll_core::feed::{Advance, FeedName, GroupAdvance, GroupAdvanced};
 use plimsoll_core::table::{FeedMark, range_of};
+use plimsoll_engine::client::consumer::{Consumer, RawBatch, Step};
 use plimsoll_engine::client::output;
 use plimsoll_engine::engine::{Answer, Call, Page};
-use plimsoll_engine::internal::feeds::{Advance, Consumer, FeedName, GroupAdvance, GroupAdvanced, RawBatch, Step};
-use plimsoll_engine::internal::{is_expired_row, plain_at};
 use plimsoll_protocol::{Refusal, Reply};
 use plimsoll_workload::random::Stream;
 

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use plimsoll::thunk::Registry;
-use plimsoll_engine::internal::builds::{self, Rollout};
+use plimsoll_engine::engine::Rollout;
 use plimsoll_protocol::node::Standing;
 use plimsoll_workload::random::Stream;
 
@@ -166,7 +166,7 @@ impl<C: Clients> World<C> {
             // Otherwise one outage of all nodes could follow the other, or hide a stall.
             && (!self.stalls.is_strict || is_under_way || self.stalls.has_commit_since(operator.next_us))
             // Among mixed builds of which none is active, every replica would run its own code.
-            && (self.outside.faults.contains_key("switch") || !builds::has_program(operator.releases[0].build_for(0)))
+            && (self.outside.faults.contains_key("switch") || !operator.releases[0].build_for(0).has_program())
     }
 
     fn has_waited_for_readiness(&self, time_us: u64, operator: &Operator, standings: &[(usize, Standing)]) -> bool {
@@ -252,7 +252,7 @@ impl<C: Clients> World<C> {
         if self.is_sick(node) {
             return;
         }
-        tracing::info!(time_us, node = %self.hosts[node].id(), build = ?builds::build_of(build), "deploying");
+        tracing::info!(time_us, node = %self.hosts[node].id(), build = ?build.build(), "deploying");
         self.hosts[node].install(Arc::clone(build));
         if self.hosts[node].is_counted_on() {
             self.on_fault(

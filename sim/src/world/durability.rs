@@ -10,7 +10,6 @@ use std::sync::Arc;
 use plimsoll::id::{Epoch, GroupId, NodeId, TransactionId};
 use plimsoll_core::groups::{Layout, Route};
 use plimsoll_core::transaction::{Outcome, Record};
-use plimsoll_engine::internal::groups::{after_decree, map_at};
 use plimsoll_protocol::LogEntry;
 
 /// Nodes by their places, one bit each.
@@ -54,7 +53,7 @@ impl Durability {
     pub(super) fn on_decrees(&mut self, entries: &[LogEntry]) {
         for entry in entries {
             if let (LogEntry::Decree(decree), Some(layout)) = (entry, &mut *self.layout.borrow_mut()) {
-                *layout = after_decree(layout, decree);
+                *layout = layout.after(decree.seating());
             }
             if let LogEntry::Of(group, entry) = entry
                 && let LogEntry::Decree(decree) = &**entry
@@ -69,7 +68,7 @@ impl Durability {
         if let Some(layout) = &*self.layout.borrow() {
             let (routes, route) = (
                 self.routes.entry(transaction.id).or_default(),
-                Route::of(transaction, map_at(layout, *hlc)),
+                Route::of(transaction, layout.at(*hlc).map()),
             );
             if routes
                 .iter()

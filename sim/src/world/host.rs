@@ -31,7 +31,6 @@ use std::sync::Arc;
 use plimsoll::id::{GroupId, NodeId};
 use plimsoll::time::Hlc;
 use plimsoll_engine::engine::{Call, Effect, Engine, Gate, Input, Write};
-use plimsoll_engine::internal::builds::carries_results;
 use plimsoll_invariants::Violation;
 use plimsoll_protocol::config::{Membership, NodeConfig};
 use plimsoll_protocol::message::Message;
@@ -451,7 +450,7 @@ impl Host {
 
     fn carry_out(&mut self, effect: Effect<Caller>, outside: &mut Outside) {
         match effect {
-            Effect::Send { frame, .. } if outside.withholding == Some(self.place) && carries_results(&frame) => {}
+            Effect::Send { frame, .. } if outside.withholding == Some(self.place) && frame.carries_results() => {}
             Effect::Send { to, frame } => self.send(to, frame.into(), outside),
             Effect::Relay(to, caller, call) => self.relay(to, caller, *call, outside),
             Effect::Write(write) => self.write(write, outside),

@@ -56,12 +56,13 @@ use std::sync::Arc;
 
 use plimsoll::id::{Epoch, GroupId, NodeId, StorageId};
 use plimsoll::time::Hlc;
+use plimsoll_core::feed::Advance;
+use plimsoll_core::thunk::administer::Administer;
+use plimsoll_core::thunk::job::MAINTENANCE_PREFIX;
 use plimsoll_core::thunk::{Level, Registry};
 use plimsoll_core::thunk::{Thunk as _, is_submitted_by_nodes};
 use plimsoll_core::transaction::Transaction;
 use plimsoll_engine::engine::Budget;
-use plimsoll_engine::internal::feeds::Advance;
-use plimsoll_engine::internal::{Administer, MAINTENANCE_PREFIX};
 use plimsoll_protocol::LogEntry;
 use plimsoll_protocol::config::{Membership, NodeConfig, Start};
 use plimsoll_protocol::host::first_membership;

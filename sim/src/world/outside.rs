@@ -12,12 +12,12 @@ use plimsoll_core::groups::Given;
 use plimsoll_core::thunk::Level;
 use plimsoll_core::transaction::Transaction;
 use plimsoll_engine::engine::{Answer, SpeculationBug};
-use plimsoll_engine::internal::reads::Testimony;
 use plimsoll_invariants::Watcher;
 use plimsoll_protocol::Bug;
 use plimsoll_protocol::config::Membership;
 use plimsoll_protocol::frame::Frame;
 use plimsoll_protocol::message::{HostMessage, Message};
+use plimsoll_protocol::node::witness::Testimony;
 use plimsoll_workload::random::Seed;
 
 use super::crash::Crash;

@@ -8,8 +8,9 @@ use std::rc::Rc;
 use plimsoll::id::NodeId;
 use plimsoll::thunk::{RESERVED_PREFIX, Registry};
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_core::record::trusts;
+use plimsoll_core::thunk::build::Build;
 use plimsoll_core::transaction::Transaction;
-use plimsoll_engine::internal::builds::{Build, build_of, trusts};
 use plimsoll_protocol::Batch;
 
 use super::World;
@@ -48,7 +49,7 @@ impl PoisonCall {
             }
             if records.contains(at) {
                 // A skipped record has no build.
-                let is_own = Build::of(&record.transaction) == build_of(registry);
+                let is_own = Build::of(&record.transaction) == registry.build();
                 found.push((*at, is_own && self.survivor != Some(node)));
             }
         }

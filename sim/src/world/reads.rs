@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use plimsoll::query::{Query, ReadMode};
 use plimsoll_core::query::PageEnd;
+use plimsoll_core::thunk::query::first_expiry;
 use plimsoll_core::time::{Hlc, Monotonic};
-use plimsoll_engine::internal::client::{
-    Candidate, Dated, PageRequest, Paged, PartialRead, QuorumRead, Step, Verdict, Witnesses, local_mode,
-    testimony_timeout,
+use plimsoll_engine::client::paging::{PageRequest, Paged, PartialRead};
+use plimsoll_engine::client::quorum_read::{
+    Candidate, Dated, QuorumRead, Step, Verdict, Witnesses, local_mode, testimony_timeout,
 };
-use plimsoll_engine::internal::reads::{Present, Testimony, first_expiry};
+use plimsoll_protocol::node::witness::{Present, Testimony};
 use plimsoll_workload::random::{Seed, Stream};
 
 use super::World;

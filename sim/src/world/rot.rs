@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll::id::GroupId;
-use plimsoll_engine::internal::healing::BlockExtent;
+use plimsoll_store::versions::healing::BlockExtent;
 use plimsoll_workload::random::Stream;
 
 use super::host::Host;

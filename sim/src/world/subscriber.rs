@@ -12,10 +12,13 @@ use plimsoll::key::{Direction, Key, KeyRange, Value};
 use plimsoll::thunk::{Delete, Evaluation, Put, QueryFn};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Abort;
+use plimsoll_core::codec::call::decode_output;
+use plimsoll_core::thunk::build::Build;
+use plimsoll_core::thunk::query::{Queried, query_arguments, query_call, query_id};
+use plimsoll_engine::client::interest::{Interest, Sieve};
+use plimsoll_engine::client::live::{Due, Subscriptions};
 use plimsoll_engine::engine::{Answer, Call};
 use plimsoll_engine::executor::SnapshotError;
-use plimsoll_engine::internal::builds::Build;
-use plimsoll_engine::internal::reads::{self, Due, Interest, Queried, Sieve, Subscriptions};
 use plimsoll_workload::random::Stream;
 use serde::{Deserialize, Serialize};
 
@@ -219,10 +222,10 @@ impl Subscriber {
                 is_running,
                 self.random.chance(0.7),
             ) {
-                let arguments = reads::arguments(&self.queries[&id].query).expect("a key has an encoding");
+                let arguments = query_arguments(&self.queries[&id].query).expect("a key has an encoding");
                 let (machine, transaction) = (
                     site.any_member(&mut self.random),
-                    reads::query_call(reads::query_id(Neighbours::NAME), arguments),
+                    query_call(query_id(Neighbours::NAME), arguments),
                 );
                 let call = Call::DryRun {
                     mode,
@@ -248,7 +251,7 @@ impl Subscriber {
     fn on_answer(&mut self, site: &mut Site<'_>, asked: Asked, answer: Option<Answer>) {
         match (asked, answer) {
             (Asked::Run(id), Some(Answer::Tried(Ok((at, Some(run))), _))) => {
-                self.on_run(site, id, reads::queried(at, run).expect("it is a query"))
+                self.on_run(site, id, run.queried(at).expect("it is a query"))
             }
             (Asked::Run(_), _) => {}
             (Asked::Poll(sieve, _), Some(Answer::Changes(Ok(mut found), _))) => {
@@ -289,7 +292,7 @@ impl Subscriber {
             own.result.as_ref().is_none_or(|(before, _)| *before <= basis.at),
             "a live query has gone back in time"
         );
-        let found: Entries = reads::output(&result.expect("the query never aborts")).expect("it returns entries");
+        let found: Entries = decode_output(&result.expect("the query never aborts")).expect("it returns entries");
 
         let result = own.result.insert((basis.at, found));
         own.holds_until = basis.at;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use plimsoll::time::Hlc;
-use plimsoll_engine::internal::reads::{Present, Testimony};
+use plimsoll_protocol::node::witness::{Present, Testimony};
 
 use super::World;
 use super::outcome::Rule;

@@ -200,6 +200,7 @@ impl WorkloadKind {
     }
 
     /// What it stores.
+    #[doc(hidden)]
     pub fn data(self) -> Data {
         match self {
             Self::Transfer | Self::Counter | Self::Cycle | Self::Micro3 => Data::Counters,

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use plimsoll_engine::internal::actions::{
-    Lease, Look, Report, Setback, Step, StepOf, Survey, Task, Terms, Ticket, Worker,
-};
+use plimsoll_core::action::attempt::{Lease, Report};
+use plimsoll_core::action::steps::{Step, StepOf, Terms};
+use plimsoll_engine::client::worker::{Look, Setback, Survey, Task, Ticket, Worker};
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{sleep, sleep_until, timeout};

@@ -4,7 +4,8 @@
 use std::sync::PoisonError;
 use std::time::Duration;
 
-use plimsoll_engine::internal::{Administer, OwnTable, has_failed};
+use plimsoll_core::table::own::{OwnTable, has_failed};
+use plimsoll_core::thunk::administer::Administer;
 use tokio::time::sleep;
 
 use super::Compiled;
@@ -85,7 +86,7 @@ impl Plimsoll {
     fn awaiting_table<'a>(&'a self, table: &'a str) -> Compiled<'a, Result<TableState, TableError>> {
         Box::pin(async move {
             let registry = self.registry();
-            let table = plimsoll_engine::internal::index_owner(&registry, table).unwrap_or(table);
+            let table = registry.index_owner(table).unwrap_or(table);
             let own = registry.tables().find(|own| own.name() == table);
             let mut looks = 0;
             let mut may_check = self.shared.build.get().is_some();

@@ -4,9 +4,10 @@ use std::fmt;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use plimsoll_engine::internal::feeds::{
-    Advance, Advanced, Consumer, FeedName, GroupAdvance, GroupAdvanced, RawBatch, Step, outline_of, read_row, table_of,
-};
+use plimsoll_core::codec::outline_of;
+use plimsoll_core::feed::access::{read_row, table_of};
+use plimsoll_core::feed::{Advance, Advanced, FeedName, GroupAdvance, GroupAdvanced};
+use plimsoll_engine::client::consumer::{Consumer, RawBatch, Step};
 use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 

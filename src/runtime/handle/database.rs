@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use plimsoll_core::groups::steering::destination;
+use plimsoll_engine::client::{is_plainly_open, output_as, wrap_unchecked};
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -32,8 +34,6 @@ use plimsoll_core::thunk::ignored::Ignored;
 use plimsoll_core::thunk::{Registry, Resolution, Thunk, Wrapped};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Abort, Footprint, LOG_TARGET, Outcome, Settlement, ThunkId, Transaction};
-use plimsoll_engine::internal::client::{is_plainly_open, output_as, wrap_unchecked};
-use plimsoll_engine::internal::groups::destination;
 
 /// A handle on a database. A clone is another handle on the same database. When the last handle is
 /// dropped, the replicas of this process stop at once, as in a crash.

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use plimsoll_engine::internal::reads::{Interest, Poll, Subscriptions};
+use plimsoll_engine::client::interest::{Interest, Poll};
+use plimsoll_engine::client::live::Subscriptions;
 use tokio::time::{sleep, timeout};
 
 use super::shared::Shared;

@@ -22,13 +22,6 @@ const OTHERS_WITHIN: Duration = Duration::from_secs(1);
 type Loads = BTreeMap<NodeId, Vec<GroupLoad>>;
 
 impl Plimsoll {
-    /// The first members and the present map of a cluster elsewhere, once one of its nodes has
-    /// answered a call.
-    #[doc(hidden)]
-    pub fn layout(&self) -> Option<&Layout> {
-        self.shared.network.as_ref()?.layout()
-    }
-
     /// The nodes that would answer a transaction soonest, in a cluster with groups: those of
     /// `group`, or else of its home.
     pub(super) fn home_members(&self, transaction: &Transaction, group: Option<GroupId>) -> Option<Arc<[NodeId]>> {
@@ -75,44 +68,6 @@ impl Plimsoll {
         moved.map(drop)
     }
 
-    /// Adds rules of placement for ranges that have no rows, all or none. Rules that hold already
-    /// are passed over, so the call can be repeated.
-    #[doc(hidden)]
-    pub async fn place(&self, rules: Vec<Rule>) -> Result<(), ChangeMembersError> {
-        let mut placed = Err(ChangeMembersError::NoReplica(0));
-        for replica in self.shared.replicas().iter() {
-            let call = Call::Place(rules.clone());
-            placed = self.ask_for_decree(replica.node.number(), call).await.map(drop);
-            let is_unreachable = matches!(
-                placed,
-                Err(ChangeMembersError::NoReplica(_)
-                    | ChangeMembersError::Refused(Refusal::Unreachable { .. } | Refusal::NoConnection { .. }))
-            );
-            if !is_unreachable {
-                break;
-            }
-        }
-        placed
-    }
-
-    /// What each node that answers knows of the groups. The error says in words why none does.
-    #[doc(hidden)]
-    pub async fn group_loads(&self) -> Result<Loads, String> {
-        self.ask_for_loads(|| Call::Groups).await
-    }
-
-    /// Allows transactions over two groups again after their results have differed. Returns
-    /// whether any node was refusing them. The error says in words why no node has done it.
-    #[doc(hidden)]
-    pub async fn resume_groups(&self, one: u32, other: u32) -> Result<bool, String> {
-        let [one, other] = [one, other].map(GroupId::new);
-        let before = self.ask_for_loads(|| Call::Resume([one, other])).await?;
-        Ok(before
-            .values()
-            .flatten()
-            .any(|load| load.group == one && load.differs_from.contains(&other)))
-    }
-
     async fn ask_for_loads(&self, call: impl Fn() -> Call) -> Result<Loads, String> {
         check_runtime().map_err(|error| error.to_string())?;
         let mut answers = self.ask_each(call, |answer| match answer {
@@ -134,5 +89,49 @@ impl Plimsoll {
         } else {
             Ok(found)
         }
+    }
+}
+
+#[doc(hidden)]
+impl Plimsoll {
+    /// The first members and the present map of a cluster elsewhere, once one of its nodes has
+    /// answered a call.
+    pub fn layout(&self) -> Option<&Layout> {
+        self.shared.network.as_ref()?.layout()
+    }
+
+    /// Adds rules of placement for ranges that have no rows, all or none. Rules that hold already
+    /// are passed over, so the call can be repeated.
+    pub async fn place(&self, rules: Vec<Rule>) -> Result<(), ChangeMembersError> {
+        let mut placed = Err(ChangeMembersError::NoReplica(0));
+        for replica in self.shared.replicas().iter() {
+            let call = Call::Place(rules.clone());
+            placed = self.ask_for_decree(replica.node.number(), call).await.map(drop);
+            let is_unreachable = matches!(
+                placed,
+                Err(ChangeMembersError::NoReplica(_)
+                    | ChangeMembersError::Refused(Refusal::Unreachable { .. } | Refusal::NoConnection { .. }))
+            );
+            if !is_unreachable {
+                break;
+            }
+        }
+        placed
+    }
+
+    /// What each node that answers knows of the groups. The error says in words why none does.
+    pub async fn group_loads(&self) -> Result<Loads, String> {
+        self.ask_for_loads(|| Call::Groups).await
+    }
+
+    /// Allows transactions over two groups again after their results have differed. Returns
+    /// whether any node was refusing them. The error says in words why no node has done it.
+    pub async fn resume_groups(&self, one: u32, other: u32) -> Result<bool, String> {
+        let [one, other] = [one, other].map(GroupId::new);
+        let before = self.ask_for_loads(|| Call::Resume([one, other])).await?;
+        Ok(before
+            .values()
+            .flatten()
+            .any(|load| load.group == one && load.differs_from.contains(&other)))
     }
 }

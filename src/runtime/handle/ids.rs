@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use plimsoll_engine::internal::groups::{destination, steers_ids};
+use plimsoll_core::groups::steering::{destination, steers_ids};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 

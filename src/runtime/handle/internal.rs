@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use plimsoll_core::thunk::ignored::Ignored;
+use plimsoll_core::thunk::meter::Figures;
 use plimsoll_engine::engine::LongRun;
-use plimsoll_engine::internal::figures::Figures;
 
 use super::database::Plimsoll;
 use crate::runtime::remote::wire::{Request, Response};

@@ -48,28 +48,6 @@ impl Plimsoll {
         }
     }
 
-    /// Returns a handle for clients that can go to another node. Its calls do not wait until the
-    /// deadline for a replica that is behind or a learner.
-    #[doc(hidden)]
-    pub fn impatient(self) -> Self {
-        Self {
-            is_impatient: true,
-            ..self
-        }
-    }
-
-    /// Whether replicas run in this process.
-    #[doc(hidden)]
-    pub fn has_replicas(&self) -> bool {
-        !self.shared.own.is_empty()
-    }
-
-    /// The memory budget of each replica of this process.
-    #[doc(hidden)]
-    pub fn budget(&self) -> Budget {
-        self.shared.budget.get().copied().unwrap_or_default()
-    }
-
     pub(super) fn scoped<'a>(&self, replica: &'a Calls) -> Cow<'a, Calls> {
         if self.client.is_none() && self.ignored.is_none() {
             return Cow::Borrowed(replica);
@@ -113,5 +91,27 @@ impl Plimsoll {
 
     pub(super) fn check_found(&self, tried: &Tried) -> Result<(), Refusal> {
         self.check(|client| allowed::check_found(client, tried))
+    }
+}
+
+#[doc(hidden)]
+impl Plimsoll {
+    /// Returns a handle for clients that can go to another node. Its calls do not wait until the
+    /// deadline for a replica that is behind or a learner.
+    pub fn impatient(self) -> Self {
+        Self {
+            is_impatient: true,
+            ..self
+        }
+    }
+
+    /// Whether replicas run in this process.
+    pub fn has_replicas(&self) -> bool {
+        !self.shared.own.is_empty()
+    }
+
+    /// The memory budget of each replica of this process.
+    pub fn budget(&self) -> Budget {
+        self.shared.budget.get().copied().unwrap_or_default()
     }
 }

@@ -9,8 +9,9 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::Shared;
 use futures_util::stream::{Stream, unfold};
-use plimsoll_engine::internal::figures::add_subscribers;
-use plimsoll_engine::internal::reads::{self, Due, Fingerprint, Queried, Update, query_call, query_id};
+use plimsoll_core::thunk::query::{Queried, query_arguments, query_call, query_id};
+use plimsoll_engine::client::live::Due;
+use plimsoll_engine::client::live_results::{Fingerprint, Update};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
@@ -81,7 +82,7 @@ impl Plimsoll {
     /// fill their part of the memory budget. That the function aborts is a result, which
     /// [`Live::next`] returns.
     pub async fn live<Q: QueryFn>(&self, query: &Q) -> Result<Live<Q::Output>, QueryError> {
-        let Live { subscriber, .. } = self.live_encoded(Q::NAME, reads::arguments(query)?).await?;
+        let Live { subscriber, .. } = self.live_encoded(Q::NAME, query_arguments(query)?).await?;
         Ok(Live {
             subscriber,
             decode: Answered::decoded,
@@ -189,7 +190,7 @@ impl Subscriber {
             }
         };
         queries.entry(id).or_default().subscribers += 1;
-        add_subscribers(&database.registry(), &topic.0, 1);
+        database.registry().add_subscribers(&topic.0, 1);
         Ok(Self {
             database: database.clone(),
             topic,
@@ -315,7 +316,7 @@ impl Subscriber {
 
 impl Drop for Subscriber {
     fn drop(&mut self) {
-        add_subscribers(&self.database.registry(), &self.topic.0, -1);
+        self.database.registry().add_subscribers(&self.topic.0, -1);
         let State {
             subscriptions,
             results,

@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use plimsoll_engine::internal::reads::Window;
+use plimsoll_engine::client::live_window::Window;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
@@ -242,7 +242,7 @@ mod tests {
 
     use futures_util::FutureExt;
     use futures_util::future::join_all;
-    use plimsoll_engine::internal::reads::query_id;
+    use plimsoll_core::thunk::query::query_id;
     use tokio::task::yield_now;
     use tokio::time::sleep;
 

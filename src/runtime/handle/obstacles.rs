@@ -3,10 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use plimsoll_engine::internal::annex_at;
-
 use super::database::Plimsoll;
 use super::error::ReadError;
+use plimsoll_core::codec::value::annex::annex_at;
 use plimsoll_core::key::{Direction, Key, KeyRange, Value};
 use plimsoll_core::table::catalog::TableState;
 use plimsoll_core::table::{Definition, name_in, range_of};

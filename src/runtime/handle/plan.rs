@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use plimsoll_engine::internal::MAINTENANCE_PREFIX;
-use plimsoll_engine::internal::actions::can_run;
-use plimsoll_engine::internal::builds::{self, Active, Called, Described};
+use plimsoll_core::action::steps::can_run;
+use plimsoll_core::thunk::build::{Active, Described};
+use plimsoll_core::thunk::called::Called;
+use plimsoll_core::thunk::job::MAINTENANCE_PREFIX;
 use serde::de::DeserializeOwned;
 
 use super::database::Plimsoll;
@@ -166,7 +167,7 @@ impl Plimsoll {
 
 impl DeployPlan {
     fn compare_thunks(&mut self, registry: &Registry, active: &Active) {
-        for own in builds::described(registry) {
+        for own in registry.described(None) {
             let how = match active.find(&own.thunk) {
                 None => "is added",
                 Some(before) if before.sample != own.sample => "has other arguments",

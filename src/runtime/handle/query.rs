@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use plimsoll_engine::internal::client::Dated;
-use plimsoll_engine::internal::reads::{self, Queried, query_call, query_id};
+use plimsoll_core::codec::call::decode_output;
+use plimsoll_core::thunk::query::{Queried, query_arguments, query_call, query_id};
+use plimsoll_engine::client::quorum_read::Dated;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
@@ -46,7 +47,7 @@ impl Answered<Value> {
     pub(super) fn decoded<O: DeserializeOwned>(self) -> Result<Answered<O>, QueryError> {
         Ok(Answered {
             at: self.at,
-            output: reads::output(&self.output)?,
+            output: decode_output(&self.output)?,
         })
     }
 }
@@ -83,7 +84,7 @@ impl Plimsoll {
             }
             return Answered::of(run.basis.at, run.result);
         }
-        self.query_encoded(mode, Q::NAME, reads::arguments(query)?)
+        self.query_encoded(mode, Q::NAME, query_arguments(query)?)
             .await?
             .decoded()
     }
@@ -93,7 +94,7 @@ impl Plimsoll {
         let (mode, present) = self.shared.mode_at_once(mode).filter(|_| self.client.is_none())?;
         let (registry, mut run) = (self.registry(), None);
         self.has_replicas().then_some(())?;
-        let run_here = |reader: &LocalReader| reads::run_here(reader, (mode, &registry), query);
+        let run_here = |reader: &LocalReader| reader.run_query((mode, &registry), query);
         try_on_evaluation_stack(&mut || run = self.shared.read_here(run_here));
         let run = run??;
         (present.admits(run.basis.at, run.basis.until) && awaited_index(&run).is_none()).then_some(run)
@@ -168,7 +169,7 @@ impl Plimsoll {
             mode => self.local_mode(mode).await?,
         };
         let (at, run) = self.try_out(mode, call, testifying.as_ref()).await?;
-        let found = run.and_then(|run| reads::queried(at, run));
+        let found = run.and_then(|run| run.queried(at));
         let (at, until) = found
             .as_ref()
             .map(|run| (run.basis.at, run.basis.until))

@@ -1,5 +1,5 @@
-//! Runs [quorum reads](plimsoll_engine::internal::client::QuorumRead): sends what an attempt asks
-//! for, and passes the answers back to it.
+//! Runs [quorum reads](plimsoll_engine::client::quorum_read::QuorumRead): sends what an attempt
+//! asks for, and passes the answers back to it.
 //!
 //! Replicas of this process testify through shared memory, and others while the read is under way.
 //! See `docs/internals/protocol.md#quorum-reads`.
@@ -8,8 +8,8 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::{Fuse, FutureExt, join_all};
-use plimsoll_engine::internal::client::{Candidate, Dated, QuorumRead, Step, Verdict, covering_mode, local_mode};
-use plimsoll_engine::internal::reads::{Present, Testimony, note_strict_read};
+use plimsoll_engine::client::quorum_read::{Candidate, Dated, QuorumRead, Step, Verdict, covering_mode, local_mode};
+use plimsoll_protocol::node::witness::{Present, Testimony};
 use tokio::task::yield_now;
 
 use super::error::ReadError;
@@ -86,7 +86,7 @@ impl Shared {
             .filter_map(|replica| replica.calls.reader().get())
             .find(|reader| reader.evaluated().is_some())
         {
-            note_strict_read(reader, lasted);
+            reader.note_strict_read(lasted);
         }
     }
 

@@ -1,5 +1,5 @@
-//! Runs the [race](plimsoll_engine::client::failover) of a call: sends it where the race says, and waits for
-//! answers and for the race's time.
+//! Runs the [race](plimsoll_engine::client::failover) of a call: sends it where the race says, and
+//! waits for answers and for the race's time.
 
 use std::future::{Future, pending, poll_fn};
 use std::pin::Pin;

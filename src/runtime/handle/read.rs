@@ -3,8 +3,9 @@
 //! A replica of this process is read on the caller's thread, without a message, wherever that is
 //! possible: see [`LocalReader`](plimsoll_engine::engine::LocalReader).
 
-use plimsoll_engine::internal::client::{Dated, PageCursor, PageRequest, Paged, PartialRead};
-use plimsoll_engine::internal::reads::first_expiry;
+use plimsoll_core::thunk::query::first_expiry;
+use plimsoll_engine::client::paging::{PageCursor, PageRequest, Paged, PartialRead};
+use plimsoll_engine::client::quorum_read::Dated;
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
 

@@ -13,9 +13,7 @@ use crate::runtime::process::ProcessStatus;
 use crate::runtime::remote::wire::{Answered, Request, Response};
 use plimsoll_core::id::NodeId;
 use plimsoll_core::time::Hlc;
-use plimsoll_engine::engine::{Call, CodeStatus, Health, ReplicaStatus};
-use plimsoll_engine::internal::builds::Rollout;
-use plimsoll_engine::internal::healing::HealingStatus;
+use plimsoll_engine::engine::{Call, CodeStatus, HealingStatus, Health, ReplicaStatus, Rollout};
 use plimsoll_protocol::Reply;
 
 /// How long a node's process may take to answer. It does so without its replica.
@@ -83,9 +81,9 @@ impl BuildStatus {
     }
 }
 
+#[doc(hidden)]
 impl Plimsoll {
     /// The replicas to which this handle sends its calls, ascending.
-    #[doc(hidden)]
     pub fn asked_nodes(&self) -> Vec<NodeId> {
         let mut nodes: Vec<NodeId> = self.shared.replicas().iter().map(|replica| replica.node).collect();
         nodes.sort_unstable();
@@ -94,7 +92,6 @@ impl Plimsoll {
 
     /// Asks a node for its report. The handle of a node can ask its peers too. The error says in
     /// words why there is no report within the time.
-    #[doc(hidden)]
     pub async fn report_of(&self, node: NodeId, within: Duration) -> Result<NodeReport, String> {
         let until = Instant::now() + within;
         let ask = async |request| {
@@ -136,7 +133,6 @@ impl Plimsoll {
     }
 
     /// The status of the processes of these nodes. Those that do not answer are left out.
-    #[doc(hidden)]
     pub async fn processes_of(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeMap<NodeId, ProcessStatus> {
         self.poll(
             nodes,
@@ -175,7 +171,6 @@ impl Plimsoll {
     }
 
     /// The builds of these nodes. The replicas of an embedded database have none.
-    #[doc(hidden)]
     pub async fn builds_of(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeMap<NodeId, BuildStatus> {
         let all = self.rollouts_of(nodes.into_iter().collect()).await;
         all.iter()
@@ -184,7 +179,6 @@ impl Plimsoll {
     }
 
     /// The same for what they know of damage.
-    #[doc(hidden)]
     pub async fn healing_of(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeMap<NodeId, HealingStatus> {
         self.poll(
             nodes,
@@ -199,7 +193,6 @@ impl Plimsoll {
 
     /// Has a node check all its files now, and returns how it stands before. The error says in
     /// words why it does not.
-    #[doc(hidden)]
     pub async fn begin_scrub(&self, node: NodeId) -> Result<HealingStatus, String> {
         match timeout(self.shared.deadline, self.request(node, Request::Scrub))
             .await
@@ -224,7 +217,6 @@ impl Plimsoll {
     }
 
     /// The latest version of a thunk that can be called here, during a deploy too.
-    #[doc(hidden)]
     pub fn latest_version(&self, name: &str) -> Option<u32> {
         let (registry, rollout) = (self.registry(), self.shared.code.rollout());
         let followed = rollout
@@ -244,7 +236,6 @@ impl Plimsoll {
 
     /// Tells the nodes that a backup can restore the database up to this moment, so that their
     /// status shows it. A node that does not answer is not told.
-    #[doc(hidden)]
     pub async fn note_backup(&self, upto: Hlc) {
         let tell = |node| timeout(PROCESS_TIMEOUT, self.request(node, Request::BackedUp(upto)));
         join_all(self.asked_nodes().into_iter().map(tell)).await;

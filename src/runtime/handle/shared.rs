@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use plimsoll_engine::internal::client::Witnesses;
-use plimsoll_engine::internal::reads::Testimony;
+use plimsoll_engine::client::quorum_read::Witnesses;
+use plimsoll_protocol::node::witness::Testimony;
 use tokio::sync::watch;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};

@@ -3,6 +3,7 @@
 use std::sync::PoisonError;
 use std::time::Duration;
 
+use plimsoll_engine::client::worker::Worker;
 use tokio::time::timeout;
 
 use super::Compiled;
@@ -12,7 +13,6 @@ use super::shared::check_runtime;
 use crate::runtime::mail::inbox::Event;
 use plimsoll_core::time::Timestamp;
 use plimsoll_engine::engine::{Call, RESIGN_PATIENCE};
-use plimsoll_engine::internal::actions::Worker;
 use plimsoll_protocol::{Query, ReadMode};
 
 /// How long it waits before that for a replica that lags behind the others of this process.

@@ -5,7 +5,6 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use futures_util::stream::{Stream, try_unfold};
-use plimsoll_engine::internal::reads::check_not_of_index;
 use serde::de::DeserializeOwned;
 use tokio::time::{sleep, timeout};
 
@@ -169,7 +168,7 @@ impl Snapshot {
     ) -> TableRows<K, V, I> {
         TableRows {
             table,
-            mistake: check_not_of_index(&table, &scan.range).err(),
+            mistake: table.check_not_of_index(&scan.range).err(),
             entries: self.scan(scan),
             row: PhantomData,
         }

@@ -68,27 +68,6 @@ impl Plimsoll {
         self.code_of(nodes).await
     }
 
-    /// The same for some of the replicas, so that the call need not wait for those that are down.
-    #[doc(hidden)]
-    pub async fn code_of(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeMap<NodeId, CodeStatus> {
-        let code = |answer| match answer {
-            Answer::Code(code) => Some(*code),
-            _ => None,
-        };
-        self.ask_some(nodes, || Call::Code, code).await
-    }
-
-    /// Returns what these replicas know of their disks, memory and links. Those that do not answer
-    /// are left out, and so are those of the release before.
-    #[doc(hidden)]
-    pub async fn health_of(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeMap<NodeId, Health> {
-        let health = |answer| match answer {
-            Answer::Health(health) => Some(*health),
-            _ => None,
-        };
-        self.ask_some(nodes, || Call::Health, health).await
-    }
-
     async fn ask_some<T>(
         &self,
         nodes: impl IntoIterator<Item = NodeId>,
@@ -204,5 +183,27 @@ impl Plimsoll {
             }
         };
         self.shared.replicas().iter().map(ask).collect()
+    }
+}
+
+#[doc(hidden)]
+impl Plimsoll {
+    /// The same for some of the replicas, so that the call need not wait for those that are down.
+    pub async fn code_of(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeMap<NodeId, CodeStatus> {
+        let code = |answer| match answer {
+            Answer::Code(code) => Some(*code),
+            _ => None,
+        };
+        self.ask_some(nodes, || Call::Code, code).await
+    }
+
+    /// Returns what these replicas know of their disks, memory and links. Those that do not answer
+    /// are left out, and so are those of the release before.
+    pub async fn health_of(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeMap<NodeId, Health> {
+        let health = |answer| match answer {
+            Answer::Health(health) => Some(*health),
+            _ => None,
+        };
+        self.ask_some(nodes, || Call::Health, health).await
     }
 }

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use plimsoll_engine::internal::groups::Steering;
-
+use plimsoll_core::groups::steering::Steering;
 use plimsoll_core::id::TransactionId;
 
 /// Most ids are used at once, and an older one only costs a dry run.

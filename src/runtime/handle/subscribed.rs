@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use futures_util::future::{BoxFuture, WeakShared};
 use plimsoll_core::thunk::ignored::Ignored;
-use plimsoll_engine::internal::reads::{LiveResults, Subscriptions};
+use plimsoll_engine::client::live::Subscriptions;
+use plimsoll_engine::client::live_results::LiveResults;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 

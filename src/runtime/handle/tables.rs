@@ -2,8 +2,10 @@
 
 use std::sync::PoisonError;
 
-use plimsoll_engine::internal::client::Dated;
-use plimsoll_engine::internal::reads::{Filling, Found, KeyScan, Walk, check_not_of_index, end_of, first_expiry};
+use plimsoll_core::table::key_scan::KeyScan;
+use plimsoll_core::table::walk::{Filling, Found, Walk};
+use plimsoll_core::thunk::query::first_expiry;
+use plimsoll_engine::client::quorum_read::Dated;
 use serde::de::DeserializeOwned;
 
 use super::Compiled;
@@ -43,7 +45,7 @@ impl Plimsoll {
                 return Ok(None);
             };
             let row = table.decode_value(&query.keys[0], &found.value)?;
-            match end_of(&table, key, &row) {
+            match table.end_of(key, &row) {
                 Some(end) if end <= rows.at => return Ok(None),
                 // Only the rule knows when a row of an earlier release expires.
                 Some(end) if end <= horizon => mode = self.promised().await?,
@@ -127,7 +129,7 @@ impl Plimsoll {
         table: Table<K, V, I>,
         scan: Scan,
     ) -> Result<Vec<(K, V)>, ReadError> {
-        check_not_of_index(&table, &scan.range)?;
+        table.check_not_of_index(&scan.range)?;
         Ok(self.walk(mode, table, Walk::new(table.name(), scan, false)).await?.rows)
     }
 
@@ -220,7 +222,7 @@ impl Plimsoll {
             (walk, mode) = (rest, ReadMode::At(at));
             walk.fill(&mut filling, &found, |key, value| {
                 let (key, value) = table.decode_row(key, value)?;
-                let end = end_of(&table, key.borrowed(), &value).unwrap_or(Hlc::MAX);
+                let end = table.end_of(key.borrowed(), &value).unwrap_or(Hlc::MAX);
                 first_end = first_end.min(end);
                 Ok((at < end).then_some((key, value)))
             })?;

@@ -51,7 +51,7 @@ const QUESTION_EVERY: Duration = Duration::from_millis(50);
 /// ```
 /// # use plimsoll::Plimsoll;
 /// # use plimsoll::key::KeyRange;
-/// # use plimsoll_protocol::{Query, ReadMode, Scan};
+/// # use plimsoll::query::{Query, ReadMode, Scan};
 /// # use plimsoll::thunk::Put;
 /// # use plimsoll::time::Timestamp;
 /// # #[tokio::main]

@@ -5,6 +5,8 @@
 
 use std::sync::{Arc, OnceLock};
 
+use plimsoll_engine::client::interest::Sieve;
+use plimsoll_protocol::node::witness::Testimony;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{Permit, Receiver, Sender, UnboundedSender, channel};
 use tokio::sync::oneshot;
@@ -18,11 +20,9 @@ use plimsoll_core::time::Hlc;
 use plimsoll_core::time::Now;
 use plimsoll_core::transaction::Transaction;
 use plimsoll_engine::engine::{
-    self, Answer, Call, ClientShare, Gate, Input, Intent, LocalReader, NotLetIn, Page, Ticket,
+    self, Answer, Call, ClientShare, Gate, HealingStatus, Input, Intent, LocalReader, NotLetIn, Page, Ticket,
 };
 use plimsoll_engine::executor::Changes;
-use plimsoll_engine::internal::healing::{self, HealingStatus};
-use plimsoll_engine::internal::reads::{Sieve, Testimony};
 use plimsoll_protocol::{Query, ReadMode, Refusal, Reply};
 
 /// How many calls may wait until a replica takes them in.
@@ -50,7 +50,7 @@ pub(crate) enum Origin {
 pub(crate) struct Testifying {
     /// What the first node to answer has testified before it read.
     pub(crate) testimony: Arc<OnceLock<Testimony>>,
-    /// Whether the node may [omit entries](plimsoll_engine::internal::reads::omit_entries).
+    /// Whether the node may [omit entries](plimsoll_core::table::walk::omit_entries).
     pub(crate) omits_entries: bool,
 }
 
@@ -262,12 +262,12 @@ impl Calls {
 
     /// What a replica of this process knows of damage.
     pub(crate) fn healing(&self) -> HealingStatus {
-        healing::status(&self.terms.gate)
+        self.terms.gate.healing_status()
     }
 
     /// Has it check all its files now.
     pub(crate) fn scrub(&self) -> HealingStatus {
-        healing::scrub(&self.terms.gate);
+        self.terms.gate.request_scrub();
         // An idle replica takes no step by itself.
         drop(self.send(Call::Health));
         self.healing()

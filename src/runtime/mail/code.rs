@@ -5,9 +5,10 @@ use std::sync::{Mutex, MutexGuard};
 
 use crate::runtime::time::uptime;
 use plimsoll_core::groups::Layout;
+use plimsoll_core::thunk::build::Build;
+use plimsoll_core::thunk::meter::Figures;
 use plimsoll_core::thunk::{Registry, RegistryError, Thunk};
-use plimsoll_engine::internal::builds::{Build, Rollout};
-use plimsoll_engine::internal::figures::{self, Figures};
+use plimsoll_engine::engine::Rollout;
 
 /// The registry of the replicas and handles of one database in this process.
 pub(crate) struct Code {
@@ -18,7 +19,7 @@ pub(crate) struct Code {
 
 impl Code {
     pub(crate) fn new(mut registry: Registry) -> Arc<Self> {
-        figures::measure(&mut registry, uptime);
+        registry.measure_by(uptime);
         Arc::new(Self {
             registry: RwLock::new(Arc::new(registry)),
             rollout: Arc::default(),
@@ -38,7 +39,7 @@ impl Code {
     }
 
     pub(crate) fn figures(&self) -> Vec<Figures> {
-        figures::of(&self.current())
+        self.current().figures()
     }
 
     pub(crate) fn rollout(&self) -> MutexGuard<'_, Rollout> {

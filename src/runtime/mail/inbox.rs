@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use plimsoll_protocol::node::witness::Testimony;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::{OwnedPermit, Receiver, Sender, channel};
 
@@ -14,7 +15,6 @@ use plimsoll_core::id::NodeId;
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::ThunkId;
 use plimsoll_engine::engine::{Call, Gate};
-use plimsoll_engine::internal::reads::{Testimony, testimony};
 use plimsoll_protocol::message::Message;
 
 /// How many frames may wait for a replica. Further frames are lost.
@@ -64,7 +64,13 @@ pub(crate) struct ReplicaHandle {
 impl ReplicaHandle {
     /// What the replica testifies to now, for strict reads.
     pub(crate) fn testimony(&self) -> Option<Testimony> {
-        Some(testimony(self.calls.reader().get()?)?.at(Hlc::from_unix_millis(self.clock.unix_millis()?)))
+        Some(
+            self.calls
+                .reader()
+                .get()?
+                .testimony()?
+                .at(Hlc::from_unix_millis(self.clock.unix_millis()?)),
+        )
     }
 
     /// Tells the replica to stop, and does not wait for it.

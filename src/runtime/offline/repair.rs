@@ -4,9 +4,6 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use plimsoll_engine::internal::builds::Provenance;
-use plimsoll_engine::internal::{Depth, lost, repair_versions};
-
 use super::migration;
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::setup::failure::OpenError;
@@ -14,6 +11,9 @@ use crate::runtime::setup::folders::{folder_when_free, has_replica};
 use crate::runtime::setup::inspection::Inspected;
 use crate::runtime::setup::storage::{embedding, load_genesis, lost_genesis};
 use plimsoll_core::id::{GroupId, NodeId};
+use plimsoll_engine::replica::inspection::Depth;
+use plimsoll_engine::replica::provenance::Provenance;
+use plimsoll_engine::replica::repair::{lost, repair_versions};
 use plimsoll_engine::replica::{DiskState, Identity, Repair, StateOptions, load_layout};
 use plimsoll_protocol::LogEntry;
 use plimsoll_store::StoreError;

@@ -25,14 +25,13 @@ use crate::runtime::threads::event_loop::EventLoop;
 use crate::runtime::threads::replica::{self, Parts};
 use crate::runtime::time::{Clocks, wall};
 
+use plimsoll_core::groups::implied::implied_rules;
 use plimsoll_core::groups::{GroupMap, Layout, Rule};
 use plimsoll_core::id::{ClusterId, Epoch, GroupId, NodeId, StorageId};
 use plimsoll_core::limits::MEMBERS_MAX;
 use plimsoll_core::thunk::{Level, Registry};
 use plimsoll_core::time::Hlc;
-use plimsoll_engine::engine::{Engine, LogWriter, Policy, ReplicaStatus, Shape, Worker};
-use plimsoll_engine::internal::groups::implied_rules;
-use plimsoll_engine::internal::healing;
+use plimsoll_engine::engine::{Engine, LogWriter, Policy, ReplicaStatus, Shape, Worker, enable_healing};
 use plimsoll_engine::replica::{MemoryState, ReplicaLog, ReplicaState};
 use plimsoll_protocol::config::{Membership, NodeConfig, Profile, Start};
 use plimsoll_protocol::host::Restart;
@@ -305,7 +304,7 @@ impl Builder {
                     };
                     let mut engine = Engine::new(config, shape.clone(), Some(restart), Policy::default(), gate);
                     engine.assume_current_level();
-                    let worker = healing::enable(Worker::noting(id, state, Policy::default(), notes), &log);
+                    let worker = enable_healing(Worker::noting(id, state, Policy::default(), notes), &log);
                     replica::start(Parts {
                         event_loop,
                         engine,

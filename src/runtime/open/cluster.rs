@@ -5,10 +5,10 @@ use std::path::Path;
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::storage;
+use plimsoll_core::groups::implied::implied_rules;
 use plimsoll_core::groups::{GroupMap, GroupsError, Layout, Rule};
 use plimsoll_core::id::NodeId;
 use plimsoll_core::thunk::Registry;
-use plimsoll_engine::internal::groups::implied_rules;
 
 /// How many nodes hold a group, unless the builder sets another number or there are fewer.
 const REPLICAS: u32 = 3;

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use plimsoll_core::thunk::build::Build;
+use plimsoll_engine::replica::provenance::{Program, Provenance};
 use tokio::time::{sleep, timeout};
 
 use super::takeover::{self, Former};
@@ -24,8 +26,7 @@ use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::ThunkId;
 use plimsoll_engine::engine::{Answer, Call};
 use plimsoll_engine::executor::{Journal, JournalCursor, WeakJournal};
-use plimsoll_engine::internal::builds::{Build, Program, Provenance, has_switched, last_leave};
-use plimsoll_engine::replica::{Deployed, unjournalled};
+use plimsoll_engine::replica::{Deployed, has_switched, unjournalled};
 use plimsoll_store::disk::Disk;
 
 /// How long a node waits for the results of the last members, once a majority has given theirs.
@@ -58,7 +59,7 @@ pub(super) fn to_one(
 ) -> Result<Option<Heir>, OpenError> {
     let members = store.recovered.members().unwrap_or(first_members).to_vec();
     if members == [store.identity.node] {
-        let members_upto = last_leave(&store.recovered, first_members);
+        let members_upto = store.recovered.last_leave(first_members);
         return takeover::of_all(std::slice::from_mut(store), registry, Former { members_upto, stand_in })
             .map(|()| None);
     }

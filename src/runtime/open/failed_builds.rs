@@ -7,7 +7,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use plimsoll_engine::internal::has_failed;
+use plimsoll_core::table::own::has_failed;
 use tokio::task::yield_now;
 use tokio::time::sleep;
 

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use plimsoll_core::thunk::build::{Build, extend_hash};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::builder::shaped;
@@ -36,9 +37,7 @@ use crate::runtime::threads::replica::{self, Parts};
 use crate::runtime::time::Clocks;
 use plimsoll_core::id::{ClusterId, NodeId};
 use plimsoll_core::thunk::Registry;
-use plimsoll_engine::engine::{Budget, Engine, LogWriter, Policy, Shape, Worker};
-use plimsoll_engine::internal::builds::{self, Build};
-use plimsoll_engine::internal::healing;
+use plimsoll_engine::engine::{Budget, Engine, LogWriter, Policy, Shape, Worker, enable_healing};
 use plimsoll_engine::replica::legacy::{admits_earlier_nodes, lift};
 use plimsoll_engine::replica::{StateOptions, load_layout, save_layout};
 use plimsoll_protocol::config::{NodeConfig, Profile, Start};
@@ -259,10 +258,10 @@ impl NodeBuilder {
             .transpose()?;
         let mut registry = self.thunks.into_registry()?;
         let program = match self.build_name.filter(|name| !name.is_empty()) {
-            Some(name) => builds::hash(name.as_bytes(), 0),
+            Some(name) => extend_hash(name.as_bytes(), 0),
             None => blocking::run(machine::program).await,
         };
-        builds::set_build(&mut registry, program);
+        registry.set_build(program);
         let code = Code::new(registry);
         let (budget, options) = self.memory.of_each(1)?;
         machine::keep_heaps_small(budget);
@@ -468,7 +467,7 @@ impl Starting {
             options: group_folders::share(options, opened.groups.len() + 1),
             cache_bytes: options.cache_bytes,
         };
-        let worker = healing::enable(
+        let worker = enable_healing(
             Worker::noting(own, opened.state, Policy::default(), opened.notes),
             &opened.log,
         );

@@ -4,8 +4,8 @@
 use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
-use plimsoll_engine::internal::Administer;
-use plimsoll_engine::internal::client::{Chore, Upkeep, failed_jobs, waking};
+use plimsoll_core::thunk::administer::Administer;
+use plimsoll_engine::client::tables::{Chore, Upkeep, failed_jobs, waking};
 use tokio::time::{sleep, timeout};
 
 use super::failed_builds;

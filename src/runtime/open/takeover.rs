@@ -5,17 +5,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use plimsoll_engine::internal::builds::{Build, Program, Provenance, highest_record};
-
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::machine;
 use crate::runtime::setup::storage::{Opened, unless_full};
 use plimsoll_core::id::GroupId;
 use plimsoll_core::limits::PAGE_BYTES_MAX;
 use plimsoll_core::thunk::Registry;
+use plimsoll_core::thunk::build::Build;
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{ThunkId, Transaction};
 use plimsoll_engine::executor::JournalCursor;
+use plimsoll_engine::replica::provenance::{Program, Provenance};
 use plimsoll_engine::replica::{Deployed, skipping, unjournalled};
 use plimsoll_store::StoreError;
 
@@ -80,7 +80,7 @@ pub(super) fn of_all(stores: &mut [Opened], registry: &Registry, former: Former)
             unless_full(code.save(&*store.disk))?;
         }
     }
-    let logged = stores.iter().map(|store| highest_record(&store.recovered));
+    let logged = stores.iter().map(|store| store.recovered.highest_record());
     let since = logged.chain(furthest.into_values()).max().unwrap_or_default();
     let next = Provenance::new(
         program,

@@ -9,13 +9,15 @@ use super::wire::Request;
 use crate::net::Caller;
 use crate::runtime::mail::calls::Calls;
 use plimsoll_core::codec::decode_value;
+use plimsoll_core::feed::access::{is_key_in, is_range_in};
+use plimsoll_core::feed::keys::table_of_key;
 use plimsoll_core::key::{Key, KeyRange, Value};
 use plimsoll_core::role::{Role, Scope};
 use plimsoll_core::thunk::{DeleteRange, Refuse, Reservations, Reserve, Resolve, Restoring, Wrapped};
 use plimsoll_core::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
+use plimsoll_engine::engine::restores::{any_data, is_of_restore};
+use plimsoll_engine::engine::state::confined;
 use plimsoll_engine::engine::{Answer, Call, Tried};
-use plimsoll_engine::internal::restores::{any_data, is_of_restore};
-use plimsoll_engine::internal::{feeds, reads};
 use plimsoll_protocol::{Query, ReadMode, Refusal, Reply};
 
 /// The log target of administrative requests, both answered and refused.
@@ -205,7 +207,9 @@ pub(crate) fn check_found(caller: &Caller, tried: &Tried) -> Result<(), Refusal>
 
 /// Whether a caller may read a key.
 pub(crate) fn may_read(caller: &Caller, key: &Key) -> bool {
-    caller.client().is_none_or(|client| reads::may_read(&client.scope, key))
+    caller
+        .client()
+        .is_none_or(|client| confined::may_read(&client.scope, key))
 }
 
 /// Checks whether all of this lies in the scope of a caller. The reservations are allowed to every
@@ -218,12 +222,12 @@ fn check_touched<'a>(
 ) -> Result<(), Refusal> {
     let Some(client) = caller.client() else { return Ok(()) };
     let scope = &client.scope;
-    let has_key = |key| scope.has_key(key) || Reservations::is_open_to_all(key) || feeds::is_key_in(scope, key);
+    let has_key = |key| scope.has_key(key) || Reservations::is_open_to_all(key) || is_key_in(scope, key);
     if let Some(key) = keys.find(|key| !has_key(key)) {
-        let of_feed = feeds::table_of_key(key).map(|table| format!("all rows of table {table}"));
+        let of_feed = table_of_key(key).map(|table| format!("all rows of table {table}"));
         return Err(out_of_scope(caller, of_feed.unwrap_or_else(|| format!("key {key}"))));
     }
-    match ranges.find(|range| !scope.has_range(range) && !feeds::is_range_in(scope, range)) {
+    match ranges.find(|range| !scope.has_range(range) && !is_range_in(scope, range)) {
         Some(range) => Err(range_out_of_scope(caller, range.start())),
         None => Ok(()),
     }

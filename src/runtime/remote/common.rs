@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
+use plimsoll_core::groups::steering::with_late_rules;
 use tokio::sync::Notify;
 
 use crate::runtime::mail::code::Code;
 use plimsoll_core::groups::{Layout, Rule};
 use plimsoll_core::id::{Epoch, GenesisId, GroupId, NodeId};
-use plimsoll_engine::internal::groups::with_late_rules;
 
 /// The members of a group, and their epoch.
 type Members = (Epoch, Arc<[NodeId]>);

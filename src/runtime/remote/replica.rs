@@ -9,6 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use plimsoll_engine::client::quorum_read::testimony_timeout;
+use plimsoll_protocol::node::witness::Testimony;
 use tokio::sync::mpsc::Receiver;
 use tokio::sync::{Mutex, oneshot, watch};
 use tokio::task::{AbortHandle, yield_now};
@@ -28,8 +30,6 @@ use plimsoll_protocol::{Refusal, Reply};
 
 use crate::runtime::mail::calls::Caller;
 use plimsoll_core::thunk::Registry;
-use plimsoll_engine::internal::client::testimony_timeout;
-use plimsoll_engine::internal::reads::Testimony;
 
 /// How many calls go to the connection at once.
 const CALLS_AT_ONCE: usize = 1_024;
@@ -489,7 +489,8 @@ impl Remote {
             Ok(Response::Groups(loads)) => Some(Answer::Groups(loads)),
             Ok(Response::OtherSignature) => {
                 self.typing.on_other_signature();
-                // With this refusal a handle asks again at once, and holds nothing against the node.
+                // With this refusal a handle asks again at once, and holds nothing against the
+                // node.
                 refused(Refusal::ClockExhausted)
             }
             Ok(Response::Stopped) => refused(self.stopped()),

@@ -5,8 +5,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use plimsoll_core::thunk::called::Called;
 use plimsoll_core::thunk::ignored::Ignored;
-use plimsoll_engine::internal::builds::Called;
 
 use super::wire::{Request, Typed};
 use crate::runtime::mail::calls::Origin;

@@ -7,6 +7,10 @@ use std::time::Duration;
 
 use plimsoll_core::encoding::{Decode, Encode};
 use plimsoll_core::groups::{Layout, Rule};
+use plimsoll_core::thunk::build::Build;
+use plimsoll_core::thunk::meter::Figures;
+use plimsoll_engine::client::interest::Poll;
+use plimsoll_protocol::node::witness::Testimony;
 
 use super::directory::Directory;
 use crate::runtime::process::ProcessStatus;
@@ -20,13 +24,10 @@ use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::{ThunkId, Transaction};
 use plimsoll_engine::client;
 use plimsoll_engine::engine::{
-    Answer, Call, CodeStatus, GroupLoad, Health, HeldBytes, LongRun, Page, ReplicaStatus, Ticket, Tried,
+    Answer, Call, CodeStatus, GroupLoad, HealingStatus, Health, HeldBytes, LongRun, Page, ReplicaStatus, Rollout,
+    Ticket, Tried,
 };
 use plimsoll_engine::executor::{Changes, ChangesQuery, JournalCursor, JournalPage, SnapshotError, Status};
-use plimsoll_engine::internal::builds::{Build, Rollout};
-use plimsoll_engine::internal::figures::Figures;
-use plimsoll_engine::internal::healing::HealingStatus;
-use plimsoll_engine::internal::reads::{Poll, Testimony};
 use plimsoll_protocol::{Change, Query, ReadMode, Reply, Trace};
 
 /// A request to a node. A release that does not know a variant answers that it is malformed, so
@@ -97,11 +98,11 @@ pub(crate) enum Request {
     /// Asks for the calls and times of the program's functions.
     Figures,
     /// An attempt at a quorum read: the node testifies, and reads in its
-    /// [mode for that](plimsoll_engine::internal::client::testified_mode).
+    /// [mode for that](plimsoll_engine::client::quorum_read::testified_mode).
     Testified {
         /// An encoded read or dry run. As a `Request` it could be nested without end.
         read: Value,
-        /// Whether the node may [omit entries](plimsoll_engine::internal::reads::omit_entries).
+        /// Whether the node may [omit entries](plimsoll_core::table::walk::omit_entries).
         omits_entries: bool,
     },
     /// Asks which rules the map of the groups has got since its first layout.

@@ -9,6 +9,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use plimsoll_core::groups::steering::late_rules;
+use plimsoll_core::thunk::build::Active;
+use plimsoll_core::thunk::called::Called;
+use plimsoll_core::thunk::query::{query_call, query_id};
+use plimsoll_engine::client::interest::{Interest, Poll};
+use plimsoll_engine::engine::restores::{Marking, marking, may_restore};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
@@ -33,10 +39,6 @@ use plimsoll_core::time::Now;
 use plimsoll_core::transaction::{ThunkId, Transaction};
 use plimsoll_engine::engine::{Answer, Call, Intent, NotLetIn, Ticket};
 use plimsoll_engine::executor::{Changes, SnapshotError};
-use plimsoll_engine::internal::builds::{Active, Called};
-use plimsoll_engine::internal::groups::late_rules;
-use plimsoll_engine::internal::reads::{Interest, Poll, is_query, query_call, query_id};
-use plimsoll_engine::internal::restores::{Marking, marking, may_restore};
 use plimsoll_engine::replica::Genesis;
 use plimsoll_protocol::message::Message;
 use plimsoll_protocol::{Refusal, Reply};
@@ -456,7 +458,7 @@ impl Session {
 
     /// The same for a dry run, which may call a query function.
     fn admit_dry_run(&self, registry: &Registry, (id, thunk, arguments): Sent) -> Result<Transaction, Refusal> {
-        if is_query(registry, &thunk) {
+        if registry.is_query(&thunk) {
             let call = query_call(thunk, arguments);
             check_transaction(&self.caller, &call).map(|()| call)
         } else if thunk == query_id(&thunk.name) && !registry.contains(&thunk) {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
+use plimsoll_core::thunk::called::Called;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep_until, timeout};
 
@@ -18,7 +19,6 @@ use plimsoll_core::time::Timestamp;
 use plimsoll_core::transaction::{Content, Settlement, ThunkId};
 use plimsoll_engine::engine::{Answer, Call, ClientShare, Intent, NotLetIn, Ticket};
 use plimsoll_engine::executor::{Known, content_of};
-use plimsoll_engine::internal::builds::Called;
 use plimsoll_protocol::Refusal;
 
 /// How long a transaction waits for admission. After that it is refused: so its caller knows that

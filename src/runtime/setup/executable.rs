@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
 
-use plimsoll_engine::internal::builds;
+use plimsoll_core::thunk::build::extend_hash;
 use ring::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 
 /// A piece stays in the processor's cache between reading and hashing.
@@ -21,7 +21,7 @@ pub(super) fn hash_file(mut file: &File, mut hash: u64) -> io::Result<u64> {
     let length = file.metadata()?.len();
     let loaded = loaded_bytes(file).map_or(length, |loaded| loaded.min(length));
     let tail = length.saturating_sub(TAIL_BYTES).max(loaded);
-    hash = builds::hash(&length.to_le_bytes(), hash);
+    hash = extend_hash(&length.to_le_bytes(), hash);
 
     // A program's debug build compiles our dependencies without optimisation too, and a hash in
     // Rust then takes seconds. The tag of AES-GCM is a hash in assembly, several times as fast as
@@ -35,7 +35,7 @@ pub(super) fn hash_file(mut file: &File, mut hash: u64) -> io::Result<u64> {
             file.read_exact(piece)?;
             let nonce = Nonce::assume_unique_for_key([0; 12]);
             let tag = key.seal_in_place_separate_tag(nonce, Aad::empty(), piece);
-            hash = builds::hash(tag.expect("a piece is short").as_ref(), hash);
+            hash = extend_hash(tag.expect("a piece is short").as_ref(), hash);
         }
     }
     Ok(hash)

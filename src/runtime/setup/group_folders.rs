@@ -12,7 +12,6 @@ use plimsoll_core::groups::{GroupSet, Layout};
 use plimsoll_core::id::{GroupId, NodeId};
 use plimsoll_core::thunk::Registry;
 use plimsoll_engine::engine::GroupStores;
-use plimsoll_engine::internal::groups::resize_cache;
 use plimsoll_engine::replica::{DiskState, Partition, StateOptions};
 use plimsoll_protocol::Recovered;
 use plimsoll_store::StoreError;
@@ -133,7 +132,7 @@ impl GroupStores<DiskState> for Moving {
     }
 
     fn divide(&self, state: &mut DiskState, groups: usize) {
-        resize_cache(state, self.cache_bytes / groups.max(1));
+        state.resize_cache(self.cache_bytes / groups.max(1));
     }
 
     fn delete(&self, group: GroupId) -> Result<(), StoreError> {

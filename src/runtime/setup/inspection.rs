@@ -3,11 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use plimsoll_engine::internal::healing::Opening;
-use plimsoll_engine::internal::{Depth, Inspection, missing};
-
 use super::group_folders::{self, GroupDisks, group_folder};
 use plimsoll_core::id::{GroupId, NodeId};
+use plimsoll_engine::engine::Opening;
+use plimsoll_engine::replica::inspection::{Depth, Inspection, missing};
 use plimsoll_engine::replica::{Partition, load_layout};
 use plimsoll_store::StoreError;
 use plimsoll_store::disk::Disk;

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::{LazyLock, OnceLock};
 use std::thread::available_parallelism;
 
+use plimsoll_core::thunk::build::extend_hash;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::executable::hash_file;
@@ -12,7 +13,6 @@ use super::failure::OpenError;
 use super::library;
 use plimsoll_core::limits::MEMORY_BYTES_MIN;
 use plimsoll_engine::engine::Budget;
-use plimsoll_engine::internal::builds;
 use plimsoll_engine::replica::StateOptions;
 use plimsoll_store::disk::platform::is_out_of_descriptors;
 
@@ -43,7 +43,7 @@ pub(crate) fn build() -> u64 {
     let executable = std::env::current_exe().and_then(std::fs::metadata);
     let hash = xxh3_64(executable.map(described).unwrap_or_default().as_bytes());
     with_library(hash, library::own(), |file, hash| {
-        Ok(builds::hash(described(file.metadata()?).as_bytes(), hash))
+        Ok(extend_hash(described(file.metadata()?).as_bytes(), hash))
     })
 }
 

@@ -7,9 +7,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 
-use plimsoll_engine::internal::groups::{load_groups, save_groups};
-use plimsoll_engine::internal::healing::Opening;
-
 use super::failure::OpenError;
 use super::folders::{disk_when_free, folder_when_free, has_replica};
 use super::group_folders::{self, GroupDisks};
@@ -19,6 +16,8 @@ use plimsoll_core::groups::{GroupMap, Layout, Rule};
 use plimsoll_core::id::{ClusterId, GroupId, NodeId, StorageId};
 use plimsoll_core::thunk::{Level, Registry};
 use plimsoll_core::time::Hlc;
+use plimsoll_engine::engine::Opening;
+use plimsoll_engine::replica::partition::{load_groups, save_groups};
 use plimsoll_engine::replica::{
     DiskState, Format, Genesis, Identity, Notes, Partition, ReplicaLog, ReplicaState, Seed, StateOptions, save_layout,
 };

@@ -2,9 +2,8 @@
 
 use std::sync::LazyLock;
 
-use plimsoll_engine::internal::are_draws_unchanged;
-
 use super::failure::OpenError;
+use plimsoll_core::thunk::draws::are_draws_unchanged;
 use plimsoll_core::thunk::{Registry, RegistryError};
 
 /// The methods that register a program, for a builder with a field `thunks` of type [`Thunks`].

@@ -25,7 +25,6 @@ use crate::runtime::mail::transport::Transport;
 use crate::runtime::time::{Clocks, ClusterClock, idle_time};
 use plimsoll_core::time::{Hlc, Monotonic};
 use plimsoll_engine::engine::{Call, Effect, Engine, Gate, Input, Pipeline, Question, Work, Write};
-use plimsoll_engine::internal::reads::answer_at_once;
 use plimsoll_store::versions::Flush;
 
 /// A worker that stays at one record for this long is not asked for the last flush.
@@ -223,7 +222,7 @@ impl<T: Transport> Replica<T> {
                 // Waking the reader would take longer than most reads.
                 Effect::Ask(Question::Read { at, query, caller }) => {
                     let reader = self.reader.get();
-                    match reader.and_then(|reader| answer_at_once(reader, at, &query, &caller)) {
+                    match reader.and_then(|reader| reader.answer_at_once(at, &query, &caller)) {
                         Some(answer) => caller.send(answer),
                         None => drop(self.questions.send(Some(Question::Read { at, query, caller }))),
                     }

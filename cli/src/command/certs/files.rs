@@ -5,8 +5,8 @@ use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use plimsoll::internal::text;
 use plimsoll::net::{Authority, Issued, REVOKED, Serial};
-use plimsoll::text;
 
 use super::{AUTHORITY, CERTIFICATE, KEY};
 use crate::command::Failure;

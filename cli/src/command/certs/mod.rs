@@ -8,9 +8,9 @@ use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand, ValueEnum};
 use plimsoll::id::{ClusterId, NodeId};
+use plimsoll::internal::text;
 use plimsoll::net::{Authority, Caller, IssueError, Issued};
 use plimsoll::role::{Client, ClientName, Scope};
-use plimsoll::text;
 use serde_json::json;
 
 use super::{Answer, Failure};

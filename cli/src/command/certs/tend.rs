@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use plimsoll::internal::text;
 use plimsoll::net::{Certificate, REVOKED, Serial};
 use plimsoll::role::Scope;
-use plimsoll::text;
 use serde_json::json;
 
 use super::files::{Kept, Trusted, replace, revoked, unreadable};

@@ -12,9 +12,9 @@
 //! {"name": form}      these fields, variants or positions of a tuple
 //! ```
 
-use plimsoll_engine::internal::schema::{Interface, Type};
-
 use super::names::{self, quoted};
+use plimsoll_core::thunk::interface::Interface;
+use plimsoll_core::thunk::schema::types::Type;
 
 /// The table of forms, by kind and name.
 pub(super) struct Conversions(String);

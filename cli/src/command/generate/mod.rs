@@ -8,7 +8,7 @@ mod typescript;
 use clap::{Args, ValueEnum};
 use plimsoll::thunk::{RESERVED_PREFIX, Registry};
 use plimsoll::transaction::ThunkId;
-use plimsoll_engine::internal::schema::Interface;
+use plimsoll_core::thunk::interface::Interface;
 use serde_json::json;
 
 use super::{Answer, Failure, say};

@@ -1,6 +1,6 @@
 //! A program's names in generated source.
 
-use plimsoll_engine::internal::schema::Signature;
+use plimsoll_core::thunk::interface::Signature;
 
 /// What the generated files define or use themselves, in either language.
 pub(super) const RESERVED: [&str; 13] = [

@@ -1,9 +1,10 @@
 //! An interface as Python. Its type checkers cannot look a type up by a name, so the clients are
 //! subclasses with an overload for each function and table.
 
+use plimsoll_core::thunk::interface::{Interface, Signature};
+use plimsoll_core::thunk::schema::merge::camel_case;
+use plimsoll_core::thunk::schema::types::{Definition, Field, Type};
 use std::collections::BTreeSet;
-
-use plimsoll_engine::internal::schema::{Definition, Field, Interface, Signature, Type, camel_case};
 
 use super::conversions::Conversions;
 use super::names::{self, Callable, RESERVED, is_identifier, quoted, union};

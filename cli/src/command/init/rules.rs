@@ -5,8 +5,8 @@ use std::path::Path;
 use plimsoll::groups::Rule;
 use plimsoll::key::{Key, KeyRange};
 use plimsoll::thunk::Registry;
+use plimsoll_core::groups::implied::rule_mistake;
 use plimsoll_core::table::range_of;
-use plimsoll_engine::internal::groups::rule_mistake;
 use serde::Deserialize;
 
 #[derive(Deserialize)]
@@ -31,7 +31,7 @@ struct Entry {
 /// be registered. The error says in words what is wrong with the file.
 pub(crate) fn read(path: &Path, registry: &Registry) -> Result<(Vec<Rule>, Vec<String>), String> {
     let shown = path.display();
-    let text = plimsoll::text::read(path).map_err(|error| format!("{shown}: cannot be read: {error}"))?;
+    let text = plimsoll::internal::text::read(path).map_err(|error| format!("{shown}: cannot be read: {error}"))?;
     let file: File = toml::from_str(&text).map_err(|error| format!("{shown}: {error}"))?;
     let rule = |(entry, number): (&Entry, u32)| entry.rule().map_err(|why| format!("{shown}: rule {number} {why}"));
     let mistake = |(entry, number): (&Entry, u32)| {

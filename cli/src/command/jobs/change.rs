@@ -9,7 +9,8 @@ use plimsoll::query::{ReadMode, Scan};
 use plimsoll::runtime::{ReadError, SubmitError};
 use plimsoll::schedule::{FAILURES, JOBS, JobId};
 use plimsoll::transaction::Abort;
-use plimsoll_engine::internal::{Administer, actions};
+use plimsoll_core::thunk::action_queue::{is_failing, job_id};
+use plimsoll_core::thunk::administer::Administer;
 use serde_json::json;
 
 use crate::command::Answer;
@@ -60,11 +61,11 @@ impl Change {
         let mut pending = snapshot.rows(ACTIONS, Scan::forward(ACTIONS.all(), usize::MAX));
         while let Some((id, action)) = pending.next().await? {
             let is_meant = match self {
-                _ if only_failed && !actions::is_failing(&action) => false,
+                _ if only_failed && !is_failing(&action) => false,
                 Self::Retry => action.error.is_some() && !action.is_leased,
                 Self::Cancel => true,
             };
-            ids.extend((is_meant && action.name == name).then(|| actions::job_id(id)));
+            ids.extend((is_meant && action.name == name).then(|| job_id(id)));
         }
         if ids.is_empty() {
             let state = if self == Self::Retry || only_failed {

@@ -1,7 +1,4 @@
 //! Effects outside the database, such as a payment or a mail, that follow a commit.
-//!
-//! An [`Action`] is an async function that a thunk enqueues. A worker runs it at least once under a
-//! stable key, and its result is committed once. `guide::actions` has an example.
 
 pub mod attempt;
 mod definition;

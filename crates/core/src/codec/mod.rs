@@ -11,21 +11,19 @@
 
 mod envelope;
 mod error;
+pub mod fields;
 pub mod value;
 
 pub use envelope::{HEADER_BYTES, Header, Kind, decode, encode};
 pub use error::{DecodeError, EncodeError};
 #[cfg(test)]
 pub(crate) use value::annex::expiring;
-#[doc(hidden)]
 pub use value::annex::{Annexed, expiry_of, has_expired, without_annex};
 pub(crate) use value::annex::{annex_at, has_same_parts};
 pub use value::annex::{holds_annex, is_expired_row, is_only_annex, is_same_row, table_in};
 pub(crate) use value::carry::{Difference, carry};
 pub(crate) use value::counted::is_same_name;
-#[doc(hidden)]
 pub use value::datum::Datum;
-#[doc(hidden)]
 pub use value::dialect::{Dialect, Spoken, marked_as_first_format};
 pub(crate) use value::dialect::{inexactly, is_exact, is_revised, of_first_format, unrevised};
 pub use value::erased::AnyRow;

@@ -2,7 +2,7 @@
 //!
 //! A value has no envelope, because it lies inside a record or a version, which has one. The plain
 //! values that a user's type consists of lie one after the other, in the same format as the rest of
-//! the codec. Behind them lies the hash of their [`shape`]. This module writes and reads the format
+//! the codec. Behind them lies the hash of their `shape`. This module writes and reads the format
 //! without another crate: only so do both sides see its depth, its lists and its shape.
 //! The row of a table also has an [`annex`], by which it is read by name.
 //! `docs/internals/decisions.md#the-codec` gives the reasons; tests: `tests/codec.rs`,

@@ -9,6 +9,7 @@
 //! This module has what is stored. `executor/feeds.rs` writes the markers, and `client/consumer.rs`
 //! reads them. Tests: `tests/table/feeds.rs`, and the consumer of the simulator.
 
+pub mod access;
 mod advance;
 mod group_advance;
 pub mod keys;

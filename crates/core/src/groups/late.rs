@@ -27,7 +27,7 @@ impl Layout {
     /// # Panics
     ///
     /// The rules have not been [checked](super::seating::check_late).
-    pub fn remapped(self: Arc<Self>, since: Hlc, rules: &[Rule]) -> Arc<Self> {
+    pub(crate) fn remapped(self: Arc<Self>, since: Hlc, rules: &[Rule]) -> Arc<Self> {
         let Some(new) = rules.get(self.late_rules().len()..).filter(|new| !new.is_empty()) else {
             return self;
         };

@@ -84,7 +84,6 @@ impl Layout {
     /// # Errors
     ///
     /// The zones would differ in size, or the nodes are no possible members.
-    #[doc(hidden)]
     pub fn zoned(map: GroupMap, nodes: &[NodeId], replicas: u32) -> Result<Self, GroupsError> {
         // The root group must keep its majority when a zone fails.
         if nodes.is_empty() || !nodes.len().is_multiple_of(replicas as usize) {
@@ -103,7 +102,6 @@ impl Layout {
 
     /// The same layout with a zone for each position in the lists of the groups, so that members
     /// can change. Returns `None` unless all nodes are fronts and have only one position.
-    #[doc(hidden)]
     pub fn in_zones(&self) -> Option<Self> {
         let seating = Seating::of(self.fronts(), &self.members[1..])?;
         Some(Self {
@@ -153,7 +151,6 @@ impl Layout {
     }
 
     /// The zones, and the members that the groups should have; `None` if members cannot change.
-    #[doc(hidden)]
     pub fn seating(&self) -> Option<&Arc<Seating>> {
         self.seating.as_ref()
     }
@@ -173,7 +170,6 @@ impl Layout {
     }
 
     /// The form in which a data directory keeps it, and a node tells it.
-    #[doc(hidden)]
     pub fn encode(&self) -> Value {
         let mut bytes = Vec::new();
         codec::encode_plain(&(Vec::from_iter(self.map.rows()), &self.members), &mut bytes);
@@ -185,7 +181,6 @@ impl Layout {
     }
 
     /// Reads what [`Layout::encode`] has written of the first layout of a cluster.
-    #[doc(hidden)]
     pub fn decode(encoded: &Value) -> Option<Self> {
         let bytes = encoded.as_bytes();
         let without_rules = || codec::decode_plain(bytes).ok().map(|first| (first, Vec::new()));
@@ -277,7 +272,6 @@ impl Layout {
     }
 
     /// Plants a bug in every node with this layout. Never use it in production.
-    #[doc(hidden)]
     pub fn plant(&mut self, bug: GroupBug) {
         self.bug = Some(bug);
     }

@@ -141,6 +141,112 @@ impl GroupMap {
         Ok(Self { all, spans })
     }
 
+    /// How a range is placed, if that is the same for all its keys and could have been implied.
+    pub(super) fn implied_target(&self, range: &KeyRange) -> Option<Target> {
+        let [span] = Vec::from_iter(self.within(range))[..] else {
+            return None;
+        };
+        Some(match span.by.clone() {
+            _ if span.buckets.len() != usize::from(BUCKETS) => return None,
+            None => Target::Buckets(BUCKETS),
+            Some(by) if span.skipped.is_empty() => Target::Leading(by),
+            Some(by) => Target::Local(by, span.skipped.clone()),
+        })
+    }
+
+    /// The group that owns `key`.
+    #[inline]
+    pub fn owner(&self, key: &Key) -> GroupId {
+        self.locate(key).owner
+    }
+
+    fn locate_row(&self, key: &Key) -> Location {
+        let Some(shard) = job::placed_by(key) else {
+            return self.from(key)[0].locate(key);
+        };
+        Location {
+            partition: Some(xxh3_64(shard.as_bytes())),
+            ..self.from(&shard)[0].locate(&shard)
+        }
+    }
+
+    /// The group that a mark means by this number.
+    #[inline]
+    pub(crate) fn named(&self, group: GroupId) -> GroupId {
+        if self.all.contains(group) {
+            group
+        } else {
+            GroupId::FIRST
+        }
+    }
+
+    /// The groups over which the rule for `key` spreads its keys.
+    pub(crate) fn owners_beside(&self, key: &Key) -> GroupSet {
+        self.from(key)[0].owners.with(self.owner(key))
+    }
+
+    pub(crate) fn owner_of_partition(&self, hash: u64) -> GroupId {
+        winner((hash % u64::from(BUCKETS)) as u16, self.all)
+    }
+
+    /// The keys around `key` that all lie in its partition.
+    pub(crate) fn rows_beside(&self, key: &Key) -> Option<KeyRange> {
+        let [span, next, ..] = self.from(key) else { return None };
+        Some(
+            span.rows_beside(key)?
+                .within(&KeyRange::new(span.start.clone(), next.start.clone())),
+        )
+    }
+
+    /// A hash of the map. Two maps with the same hash give every key the same owner.
+    pub fn fingerprint(&self) -> u128 {
+        let mut bytes = vec![self.all.len() as u8];
+        for span in &self.spans {
+            span.encode(&mut bytes);
+        }
+        xxh3_128(&bytes)
+    }
+
+    fn within(&self, range: &KeyRange) -> impl Iterator<Item = &Span> {
+        self.from(range.start())
+            .iter()
+            .take_while(|span| range.contains(range.start().max(&span.start)))
+    }
+
+    /// The span that holds `key`, and those behind it.
+    fn from(&self, key: &Key) -> &[Span] {
+        &self.spans[self.spans.partition_point(|span| span.start <= *key) - 1..]
+    }
+}
+
+#[doc(hidden)]
+impl GroupMap {
+    /// All groups that may own keys.
+    pub fn all(&self) -> GroupSet {
+        self.all
+    }
+
+    /// The groups that may own a key that a scan of `range` finds.
+    pub fn owners(&self, range: &KeyRange) -> GroupSet {
+        let range = range.of_users();
+        self.within(&range)
+            .map(|span| span.owners_of(&range))
+            .fold(GroupSet::default(), GroupSet::and)
+    }
+
+    /// The groups that a query reads.
+    pub fn read_by(&self, query: &Query) -> GroupSet {
+        let of_keys = query.keys.iter().map(|key| self.owner(key)).collect();
+        query
+            .ranges
+            .iter()
+            .map(|scan| self.scanned_by(&scan.range))
+            .fold(of_keys, GroupSet::and)
+    }
+}
+
+#[doc(hidden)]
+impl GroupMap {
     /// This map with further rules, which count where they overlap with anything before.
     pub fn with(&self, rules: &[Rule]) -> Result<Self, GroupsError> {
         let mut next = self.clone();
@@ -171,30 +277,6 @@ impl GroupMap {
             .collect()
     }
 
-    /// How a range is placed, if that is the same for all its keys and could have been implied.
-    pub(super) fn implied_target(&self, range: &KeyRange) -> Option<Target> {
-        let [span] = Vec::from_iter(self.within(range))[..] else {
-            return None;
-        };
-        Some(match span.by.clone() {
-            _ if span.buckets.len() != usize::from(BUCKETS) => return None,
-            None => Target::Buckets(BUCKETS),
-            Some(by) if span.skipped.is_empty() => Target::Leading(by),
-            Some(by) => Target::Local(by, span.skipped.clone()),
-        })
-    }
-
-    /// All groups that may own keys.
-    pub fn all(&self) -> GroupSet {
-        self.all
-    }
-
-    /// The group that owns `key`.
-    #[inline]
-    pub fn owner(&self, key: &Key) -> GroupId {
-        self.locate(key).owner
-    }
-
     #[inline]
     pub fn locate(&self, key: &Key) -> Location {
         match key.is_system() {
@@ -207,39 +289,17 @@ impl GroupMap {
         }
     }
 
-    fn locate_row(&self, key: &Key) -> Location {
-        let Some(shard) = job::placed_by(key) else {
-            return self.from(key)[0].locate(key);
-        };
-        Location {
-            partition: Some(xxh3_64(shard.as_bytes())),
-            ..self.from(&shard)[0].locate(&shard)
-        }
-    }
-
-    /// The group that a mark means by this number.
-    #[inline]
-    pub(crate) fn named(&self, group: GroupId) -> GroupId {
-        if self.all.contains(group) {
-            group
-        } else {
-            GroupId::FIRST
-        }
-    }
-
     /// Whether a write of `key` concerns only its owner, and gives no order to an executor.
     pub fn is_row(&self, key: &Key) -> bool {
         !key.is_system() && !self.is_for_all(key) && !key.as_bytes().starts_with(job::OWN_PREFIX.as_bytes())
     }
 
     /// Whether a transaction that is open in `group` may touch `key`.
-    #[doc(hidden)]
     pub fn is_in(&self, group: GroupId, key: &Key) -> bool {
         self.owner(key) == group && !self.is_copied(key)
     }
 
     /// The same for all keys of a range.
-    #[doc(hidden)]
     pub fn is_all_in(&self, group: GroupId, range: &KeyRange) -> bool {
         self.owners(range).without(group).is_empty()
     }
@@ -254,14 +314,6 @@ impl GroupMap {
             .fold(of_keys, GroupSet::and)
     }
 
-    /// The groups that may own a key that a scan of `range` finds.
-    pub fn owners(&self, range: &KeyRange) -> GroupSet {
-        let range = range.of_users();
-        self.within(&range)
-            .map(|span| span.owners_of(&range))
-            .fold(GroupSet::default(), GroupSet::and)
-    }
-
     /// The same for a client's read, which may also scan the markers of a feed.
     pub fn scanned_by(&self, range: &KeyRange) -> GroupSet {
         match is_of_markers(range) {
@@ -270,28 +322,10 @@ impl GroupMap {
         }
     }
 
-    /// The groups over which the rule for `key` spreads its keys.
-    pub(crate) fn owners_beside(&self, key: &Key) -> GroupSet {
-        self.from(key)[0].owners.with(self.owner(key))
-    }
-
     /// The hash of the partition of `key`, if it lies in one. Each shard of the schedule is one
     /// too.
     pub fn partition_of(&self, key: &Key) -> Option<u64> {
         self.locate(key).partition
-    }
-
-    pub(crate) fn owner_of_partition(&self, hash: u64) -> GroupId {
-        winner((hash % u64::from(BUCKETS)) as u16, self.all)
-    }
-
-    /// The keys around `key` that all lie in its partition.
-    pub(crate) fn rows_beside(&self, key: &Key) -> Option<KeyRange> {
-        let [span, next, ..] = self.from(key) else { return None };
-        Some(
-            span.rows_beside(key)?
-                .within(&KeyRange::new(span.start.clone(), next.start.clone())),
-        )
     }
 
     /// The partition that has all keys of a range.
@@ -325,35 +359,14 @@ impl GroupMap {
         self.is_shared(key) || is_always_for_all(key)
     }
 
-    /// The groups that a query reads.
-    pub fn read_by(&self, query: &Query) -> GroupSet {
-        let of_keys = query.keys.iter().map(|key| self.owner(key)).collect();
-        query
-            .ranges
-            .iter()
-            .map(|scan| self.scanned_by(&scan.range))
-            .fold(of_keys, GroupSet::and)
-    }
-
     /// The group to which a query is best sent: the only one that it reads.
-    #[doc(hidden)]
     pub fn sole_owner(&self, query: &Query) -> Option<GroupId> {
         let groups = self.read_by(query);
         groups.iter().next().filter(|_| groups.len() == 1)
     }
 
-    /// A hash of the map. Two maps with the same hash give every key the same owner.
-    pub fn fingerprint(&self) -> u128 {
-        let mut bytes = vec![self.all.len() as u8];
-        for span in &self.spans {
-            span.encode(&mut bytes);
-        }
-        xxh3_128(&bytes)
-    }
-
     /// How `other` differs from this map, in words; none if it does not. It names the first
     /// difference, as this map has it and as the other one does.
-    #[doc(hidden)]
     pub fn difference(&self, other: &Self) -> Option<String> {
         if self.all != other.all {
             return Some(format!("not with `groups({})`", other.all.len()));
@@ -368,7 +381,6 @@ impl GroupMap {
     }
 
     /// Which keys of users `group` owns, in words: one entry for each range.
-    #[doc(hidden)]
     pub fn keys_of(&self, group: GroupId) -> Vec<String> {
         let ends = self
             .spans
@@ -435,17 +447,6 @@ impl GroupMap {
             });
         }
         Some(Self { all: all?, spans })
-    }
-
-    fn within(&self, range: &KeyRange) -> impl Iterator<Item = &Span> {
-        self.from(range.start())
-            .iter()
-            .take_while(|span| range.contains(range.start().max(&span.start)))
-    }
-
-    /// The span that holds `key`, and those behind it.
-    fn from(&self, key: &Key) -> &[Span] {
-        &self.spans[self.spans.partition_point(|span| span.start <= *key) - 1..]
     }
 }
 

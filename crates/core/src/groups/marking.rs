@@ -21,12 +21,12 @@ use crate::transaction::{Footprint, ThunkId, Transaction};
 
 impl Layout {
     /// Tells the handles that use `registry` of these groups.
-    #[doc(hidden)]
     pub fn divide(self: &Arc<Self>, registry: &mut Registry) {
         registry.set_layout(Arc::clone(self) as _);
     }
 
     /// The groups that `registry` was [told](Layout::divide) of.
+    #[inline]
     pub fn of(registry: &Registry) -> Option<&Self> {
         registry.layout()?.downcast_ref()
     }
@@ -149,7 +149,6 @@ impl Layout {
     }
 
     /// Completes the footprint that a registry has computed. Returns whether it has changed it.
-    #[doc(hidden)]
     pub fn mark(&self, transaction: &mut Transaction) -> bool {
         if Route::runner(&transaction.footprint).is_some() {
             return true;

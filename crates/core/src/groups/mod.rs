@@ -1,8 +1,7 @@
 //! Partitioned data: which group owns a key, which nodes hold a group, and what groups tell each
 //! other about a transaction.
 //!
-//! A program needs [`Rule`] at most, to place a table or a range. `docs/guide/groups.md` says when
-//! groups are worth their cost, and `docs/internals/protocol.md#groups` why they are correct.
+//! `docs/internals/protocol.md#groups` says why groups are correct.
 
 mod claim;
 mod claims;
@@ -20,24 +19,20 @@ mod planted;
 mod rule;
 pub mod seating;
 mod set;
+pub mod steering;
 
 pub use crate::id::GroupId;
 pub use crate::record::Route;
 pub use claim::{Claim, Mode, Region};
 pub use claims::{Claims, Lesson};
-#[doc(hidden)]
 pub use contribution::{Contribution, Given, Unread, Values};
-#[doc(hidden)]
 pub use forget::Forget;
 pub use layout::Layout;
 pub use map::{GroupMap, GroupsError, Location, is_always_for_all};
 pub use note::{Fetch, Fetches, Note, Ran};
-#[doc(hidden)]
 pub use pairs::{Mismatch, PairSum};
-#[doc(hidden)]
 pub use planted::GroupBug;
 pub use rule::Rule;
-#[doc(hidden)]
 pub use seating::Seating;
 pub use seating::SeatingError;
 pub use set::GroupSet;

@@ -135,6 +135,7 @@ impl Ord for ByteString {
 }
 
 impl Hash for ByteString {
+    #[inline]
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.as_bytes().hash(state);
     }

@@ -3,6 +3,7 @@
 use super::marks::Marked;
 use super::submitted::{Kind, Submitted};
 use super::trust::Trust;
+use crate::id::NodeId;
 use crate::thunk::build::Build;
 use crate::thunk::job::MAINTENANCE_PREFIX;
 use crate::thunk::restore::is_data;
@@ -98,6 +99,11 @@ impl Transaction {
     pub fn submitted_thunk(&self) -> ThunkId {
         Submitted::parse(&self.thunk, &self.arguments).thunk
     }
+}
+
+/// Whether a node may apply the result of a record before a majority has it.
+pub fn trusts(transaction: &Transaction, node: NodeId) -> bool {
+    Header::of(transaction).trust().includes(node)
 }
 
 #[cfg(test)]

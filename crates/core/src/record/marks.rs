@@ -67,6 +67,7 @@ impl Marked {
     }
 
     /// Takes the mark off, and whatever a client's guards have put in its place.
+    #[inline]
     pub fn take(footprint: &mut Footprint) -> Option<Self> {
         let mark = Self::of(footprint);
         while footprint
@@ -106,8 +107,10 @@ impl<'a> Trust<'a> {
     }
 }
 
+#[doc(hidden)]
 impl Footprint {
     /// The reads without the mark of a build, which belongs to no group and counts for no limit.
+    #[inline]
     pub fn unmarked_reads(&self) -> &[Key] {
         &self.reads[..self.reads.len() - usize::from(Marked::of(self).is_some())]
     }

@@ -15,7 +15,7 @@ mod submitted;
 mod trust;
 mod wrapped;
 
-pub use header::{Header, is_submitted_by_nodes, required};
+pub use header::{Header, is_submitted_by_nodes, required, trusts};
 pub use route::Route;
 pub(crate) use rules::Rules;
 pub use skipped::Skipped;

@@ -169,12 +169,13 @@ impl<'a> Submitted<'a> {
         }
     }
 
-    /// Whether it is in a wrapper that [yields](Wrapped::yields) to reservations.
+    /// Whether it is in a wrapper that yields to reservations.
     pub fn yields(&self) -> bool {
         self.is_open() || self.long().is_some_and(Wrapped::yields)
     }
 
     /// The holder of the reservation that ends when this commits.
+    #[inline]
     pub fn holder(&self) -> Option<TransactionId> {
         self.long().map_or_else(|| self.guarded()?.holder(), |one| one.holder)
     }
@@ -198,6 +199,7 @@ impl<'a> Submitted<'a> {
     }
 
     /// Whether it runs code of the program, which may differ among its builds.
+    #[inline]
     pub fn is_of_program(&self) -> bool {
         !self.thunk.name.starts_with(RESERVED_PREFIX) || wraps_program(&self.thunk)
     }

@@ -266,6 +266,7 @@ impl Wrapped {
     }
 
     /// Whether it yields to reservations.
+    #[inline]
     pub(crate) fn yields(&self) -> bool {
         self.stages.is_some() || self.keys != Keys::Declared
     }

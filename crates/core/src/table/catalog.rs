@@ -104,7 +104,6 @@ pub fn job_of(table: &str) -> JobId {
 }
 
 /// The keys under which the database remembers the table with this name.
-#[doc(hidden)]
 pub fn keys_of(table: &str) -> [Key; 4] {
     let job = job_of(table);
     [TABLES.key(table), INDEXES.key(table), job.job_key(), job.failure_key()]

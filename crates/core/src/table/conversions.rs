@@ -14,6 +14,7 @@ pub(super) struct ConversionChange {
     pub(super) removes: bool,
 }
 
+#[doc(hidden)]
 impl Definition {
     /// Whether the catalog has this very definition, as far as it knows with the same earlier
     /// types.

@@ -32,10 +32,10 @@ pub struct Declare {
     pub checked: Option<bool>,
 }
 
+#[doc(hidden)]
 impl Definition {
     /// Whether the catalog has this very definition.
-    #[doc(hidden)]
-    pub fn is_entered_as(&self, state: &TableState) -> bool {
+    pub(crate) fn is_entered_as(&self, state: &TableState) -> bool {
         match Schema::of(state) {
             Some(schema) => schema.definition == self.thunk().version,
             None => state.definition == self.former_thunk().version,
@@ -64,7 +64,6 @@ impl Definition {
 
     /// The state of the table under this definition, with the work that is then to do. `stored` is
     /// what the catalog has. The error says why the change is unsafe.
-    #[doc(hidden)]
     pub fn applied_to(&self, stored: Option<TableState>) -> Result<TableState, String> {
         Ok(self.plan(stored, Declare::default())?.pack())
     }
@@ -166,7 +165,7 @@ impl Definition {
     }
 
     /// Returns whether a stored row needs an alias or a conversion, or all that is wrong with it.
-    pub fn check_row(&self, row: (&Key, &Value), evidence: Evidence, times: usize) -> Result<bool, String> {
+    pub(crate) fn check_row(&self, row: (&Key, &Value), evidence: Evidence, times: usize) -> Result<bool, String> {
         match self.audit(row, evidence, times) {
             Ok(audited) => Ok(audited.is_one_way),
             Err(Problem { text, cause, .. }) => Err(format!(

@@ -37,8 +37,9 @@ pub struct Definition {
     pub(crate) declared: &'static [Index],
     pub(super) migrations: Vec<(&'static str, ForRow)>,
     pub(super) rows: Arc<dyn Rows>,
-    pub row_type: Probed,
+    pub(crate) row_type: Probed,
     pub(super) key_type: Vec<u8>,
+    #[doc(hidden)]
     pub partition: Option<Component>,
     pub(super) types: Types,
     /// The outline of each earlier type. Its thunks do not depend on them, because logs name those.
@@ -184,15 +185,53 @@ impl Definition {
         self.name
     }
 
+    /// The indexes whose keys end with that of the row, each with the type of what comes before.
+    pub(crate) fn indexes_with_row_keys(&self) -> impl Iterator<Item = (&str, KeyType<'_>)> {
+        self.types.index_keys.iter().filter_map(|(name, (described, _))| {
+            let before = described
+                .strip_suffix(&self.key_type[..])
+                .filter(|before| !before.is_empty())?;
+            Some((name.as_str(), KeyType(before)))
+        })
+    }
+
+    /// The indexes that can be scanned.
+    pub(crate) fn index_names(&self) -> Vec<&'static str> {
+        let kept = self.declared.iter().filter(|index| !index.is_retired);
+        kept.map(|index| index.name).collect()
+    }
+
+    /// Whether `other` is nothing but one of this table's indexes.
+    fn has_as_index(&self, other: &Self) -> bool {
+        let is_it =
+            |index: &Index| index.name == other.name && !index.is_retired && (index.type_names)() == other.type_names;
+        other.declared.is_empty() && other.migrations.is_empty() && self.declared.iter().any(is_it)
+    }
+
+    /// The name of `other`, if it only shares that with one of this table's indexes.
+    fn clash_with(&self, other: &Self) -> Option<&'static str> {
+        (self.types.index_keys.contains_key(other.name) && !self.has_as_index(other)).then_some(other.name)
+    }
+
+    fn thunk_of(&self, suffix: &str, definition: &[u8]) -> ThunkId {
+        let mut name = format!("{MAINTENANCE_PREFIX}{suffix}.{}", self.name);
+        name.truncate(THUNK_NAME_BYTES_MAX);
+        ThunkId {
+            name: name.into(),
+            version: xxh3_64(definition) as u32,
+        }
+    }
+}
+
+#[doc(hidden)]
+impl Definition {
     /// The type of its keys.
-    #[doc(hidden)]
     pub fn key_type(&self) -> KeyType<'_> {
         KeyType(&self.key_type)
     }
 
     /// The thunk that maintains the table. A cluster takes it only once every member has the same
     /// definition, since the version is a hash of that.
-    #[doc(hidden)]
     pub fn thunk(&self) -> ThunkId {
         let (
             Types {
@@ -232,16 +271,6 @@ impl Definition {
         self.thunk_of("", &bytes)
     }
 
-    /// The indexes whose keys end with that of the row, each with the type of what comes before.
-    pub(crate) fn indexes_with_row_keys(&self) -> impl Iterator<Item = (&str, KeyType<'_>)> {
-        self.types.index_keys.iter().filter_map(|(name, (described, _))| {
-            let before = described
-                .strip_suffix(&self.key_type[..])
-                .filter(|before| !before.is_empty())?;
-            Some((name.as_str(), KeyType(before)))
-        })
-    }
-
     /// The keys that a stored row claims in unique indexes; none if it cannot be read.
     pub fn unique_keys(&self, row: (&Key, &Value)) -> Vec<Key> {
         let entries = catch(|| self.rows.add_entries(row, IndexEntries::default()))
@@ -253,39 +282,12 @@ impl Definition {
             .collect()
     }
 
-    /// The indexes that can be scanned.
-    pub fn index_names(&self) -> Vec<&'static str> {
-        let kept = self.declared.iter().filter(|index| !index.is_retired);
-        kept.map(|index| index.name).collect()
-    }
-
     /// The type of the keys of one of its indexes.
     pub fn index_key_type(&self, index: &str) -> Option<KeyType<'_>> {
         self.types
             .index_keys
             .get(index)
             .map(|(described, _)| KeyType(described))
-    }
-
-    /// Whether `other` is nothing but one of this table's indexes.
-    fn has_as_index(&self, other: &Self) -> bool {
-        let is_it =
-            |index: &Index| index.name == other.name && !index.is_retired && (index.type_names)() == other.type_names;
-        other.declared.is_empty() && other.migrations.is_empty() && self.declared.iter().any(is_it)
-    }
-
-    /// The name of `other`, if it only shares that with one of this table's indexes.
-    fn clash_with(&self, other: &Self) -> Option<&'static str> {
-        (self.types.index_keys.contains_key(other.name) && !self.has_as_index(other)).then_some(other.name)
-    }
-
-    fn thunk_of(&self, suffix: &str, definition: &[u8]) -> ThunkId {
-        let mut name = format!("{MAINTENANCE_PREFIX}{suffix}.{}", self.name);
-        name.truncate(THUNK_NAME_BYTES_MAX);
-        ThunkId {
-            name: name.into(),
-            version: xxh3_64(definition) as u32,
-        }
     }
 }
 

@@ -36,8 +36,8 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
     ///
     /// # Errors
     ///
-    /// The range is neither of this table nor of an index that is ready, or the transaction is not
-    /// [open](Thunk::FINDS_KEYS).
+    /// The range is neither of this table nor of an index that is ready, the transaction is not
+    /// [open](Thunk::FINDS_KEYS), or the cluster is below level 5.
     pub fn delete_later(&self, evaluation: &mut Evaluation<'_>, range: KeyRange) -> Result<(), Abort> {
         let mut job = DeleteLater {
             table: self.name.to_owned(),

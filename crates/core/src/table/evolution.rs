@@ -138,6 +138,7 @@ impl<K, V, I: Copy> Table<K, V, I> {
     }
 }
 
+#[doc(hidden)]
 impl<K, V: DeserializeOwned, I> Table<K, V, I> {
     #[inline]
     pub(super) fn row_types(&self) -> RowTypes<'_> {

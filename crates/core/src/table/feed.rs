@@ -20,7 +20,7 @@ use crate::thunk::{Registry, RegistryError};
 pub struct Feed<K, V> {
     name: &'static str,
     /// Only for decoding: it lacks the rule of the indexes.
-    pub table: Table<K, V>,
+    pub(crate) table: Table<K, V>,
 }
 
 impl<K, V> Feed<K, V> {
@@ -89,7 +89,7 @@ impl Registry {
 /// through serde.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
-pub struct FeedMark(pub MarkParts);
+pub struct FeedMark(#[doc(hidden)] pub MarkParts);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MarkParts {

@@ -1,13 +1,6 @@
 //! Entries that a table keeps in other tables together with its rows: secondary indexes, unique
 //! indexes, and ends of rows.
-//!
-//! An index is a table like any other, and is read like one. The table of the rows maintains it.
-//! Each write of a row deletes the entries of the old row and writes those of the new row, in the
-//! same transaction. So a snapshot never shows a row without its entries, or an entry without its
-//! row. Entries [expire](IndexEntries::ends) with their row.
 //! Tests: `tests/table/index.rs`, and under faults `sim/tests/found.rs`.
-//!
-#![cfg_attr(not(doctest), doc = include_str!("examples/index.md"))]
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -18,6 +11,13 @@ use super::{Table, TableKey};
 use crate::key::Key;
 
 /// A table whose rows have entries in other tables. [`Table::indexed`] makes it.
+///
+/// An index is a table like any other, and is read like one. The table of the rows maintains it.
+/// Each write of a row deletes the entries of the old row and writes those of the new row, in the
+/// same transaction. So a snapshot never shows a row without its entries, or an entry without its
+/// row. Entries [expire](IndexEntries::ends) with their row.
+///
+#[cfg_attr(not(doctest), doc = include_str!("examples/index.md"))]
 pub type IndexedTable<K, V> = Table<K, V, Indexes<K, V>>;
 
 /// The rule of an [`IndexedTable`].

@@ -1,30 +1,5 @@
 //! Keys of tables: the trait, and the encoding of each type.
-//!
-//! The encodings are part of the disk format: they never change. Three laws hold for each, and
-//! `tests/table/laws.rs` checks them for all:
-//!
-//! 1. the order of the bytes is the order of the values (`Ord`), in a tuple component by component;
-//! 2. no encoding is the beginning of another encoding of the same type, so that the bytes
-//!    themselves say where a component ends;
-//! 3. each value has exactly one encoding, and all other bytes are refused when they are read.
-//!
-//! | type | bytes |
-//! |---|---|
-//! | `()` | none |
-//! | `bool` | one: 0 or 1 |
-//! | `u8` to `u128` | as many as the type has, the highest first |
-//! | `i8` to `i128` | the same, with the highest bit flipped: the lowest number is all zero bits |
-//! | `f32`, `f64` | as many as the type has, see below |
-//! | [`Hlc`], [`TransactionId`] | eight and sixteen bytes, the highest first |
-//! | `String`, `Vec<u8>`, [`Key`] | the bytes, each `00` as `00 ff`, and `00 00` at the end |
-//! | `[u8; N]` | its bytes |
-//! | [`Uuid`] | its sixteen bytes, in the order in which it is written |
-//! | `Option<K>` | `00`; or `01` and the key: none comes first |
-//! | tuples of one to six | one component after the other |
-//!
-//! A floating-point number is encoded as its bits. The highest bit is set for a positive number,
-//! and all bits are flipped for a negative one. Both zeros have one encoding. All values that are
-//! not a number have one encoding too, which comes last.
+//! Tests: `tests/table/laws.rs`.
 
 use uuid::Uuid;
 
@@ -108,6 +83,33 @@ use crate::time::Hlc;
 /// assert!(ORDERS.prefix((3,)).contains(&ORDERS.key(order)));
 /// assert!(!ORDERS.prefix((4,)).contains(&ORDERS.key(order)));
 /// ```
+///
+/// # Encodings
+///
+/// The encodings are part of the disk format: they never change. Three laws hold for each:
+///
+/// 1. the order of the bytes is the order of the values (`Ord`), in a tuple component by component;
+/// 2. no encoding is the beginning of another encoding of the same type, so that the bytes
+///    themselves say where a component ends;
+/// 3. each value has exactly one encoding, and all other bytes are refused when they are read.
+///
+/// | type | bytes |
+/// |---|---|
+/// | `()` | none |
+/// | `bool` | one: 0 or 1 |
+/// | `u8` to `u128` | as many as the type has, the highest first |
+/// | `i8` to `i128` | the same, with the highest bit flipped: the lowest number is all zero bits |
+/// | `f32`, `f64` | as many as the type has, see below |
+/// | [`Hlc`], [`TransactionId`] | eight and sixteen bytes, the highest first |
+/// | `String`, `Vec<u8>`, [`Key`] | the bytes, each `00` as `00 ff`, and `00 00` at the end |
+/// | `[u8; N]` | its bytes |
+/// | [`Uuid`] | its sixteen bytes, in the order in which it is written |
+/// | `Option<K>` | `00`; or `01` and the key: none comes first |
+/// | tuples of one to six | one component after the other |
+///
+/// A floating-point number is encoded as its bits. The highest bit is set for a positive number,
+/// and all bits are flipped for a negative one. Both zeros have one encoding. All values that are
+/// not a number have one encoding too, which comes last.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the key of a table",
     label = "not a key type",

@@ -186,3 +186,8 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         Ok(KeyScan::new(*self, scan, true).run(evaluation)?.into_keys())
     }
 }
+
+/// What a scan has left of `range` behind `last`, which may be any key.
+pub fn rest_of(range: &KeyRange, last: &Key, direction: Direction) -> KeyRange {
+    range.beyond(last, direction).within(range)
+}

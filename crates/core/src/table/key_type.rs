@@ -7,6 +7,7 @@ use uuid::Uuid;
 use super::{TableKey, name_in};
 use crate::codec::Datum;
 use crate::key::{Key, Value};
+use crate::table::range_of;
 use crate::thunk::schema::types::Type;
 use crate::time::Hlc;
 
@@ -116,7 +117,7 @@ impl<'a> KeyType<'a> {
     }
 
     /// The type of what [`decode`](KeyType::decode) gives; `None` if a component is not described.
-    pub fn in_json(self) -> Option<Type> {
+    pub(crate) fn in_json(self) -> Option<Type> {
         let of = |part| {
             Some(match part {
                 Part::Array(_) | Part::Plain(b'y') => Type::Bytes,
@@ -263,4 +264,10 @@ impl fmt::Display for KeyType<'_> {
             all => write!(f, "({})", all.join(", ")),
         }
     }
+}
+
+/// What all keys of `table` begin with that have these first components.
+pub fn key_prefix(table: &str, key_type: KeyType<'_>, components: &[Datum]) -> Option<Key> {
+    let mut bytes = range_of(table).start().as_bytes().to_vec();
+    key_type.encode_prefix(components, &mut bytes).map(|()| Key::new(bytes))
 }

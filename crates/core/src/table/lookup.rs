@@ -29,12 +29,12 @@ impl Lookup {
     }
 
     /// The key under which the catalog says whether the index is ready.
-    pub fn catalog_key(&self) -> Key {
+    pub(crate) fn catalog_key(&self) -> Key {
         INDEXES.key(self.table)
     }
 
     /// Fails unless the value at that key says so.
-    pub fn check_stored(&self, stored: Option<&Value>) -> Result<(), RowError> {
+    pub(crate) fn check_stored(&self, stored: Option<&Value>) -> Result<(), RowError> {
         self.check(stored.and_then(catalog::decode_indexes).as_deref())
     }
 

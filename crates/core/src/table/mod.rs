@@ -1,11 +1,5 @@
 //! Typed tables over raw keys.
 //!
-//! A [`Table`] is a constant: a name, a type of keys, a type of values. It converts typed keys into
-//! [keys](crate::key::Key) with the same order, so that a range of a table is a range of keys. It
-//! stores typed values with the names of their fields. A `Table` holds no data, and the database
-//! knows it only if it is registered: see [`Definition`] and [`catalog`]. A program can use raw
-//! keys beside tables, and they stay as they are.
-//!
 //! **Format**, of disk and wire: the key of a row is the table's name, the byte `00`, and the
 //! encoding of its key ([`key`] lists all encodings). A name holds no zero byte, so the rows of one
 //! table never lie among those of another. Raw keys that are used beside tables must not begin with
@@ -13,56 +7,7 @@
 //!
 //! [`key`] has the encodings, and [`mod@tuple`] their composition. [`rows`] has the methods for
 //! thunks, and [`index`] the entries that are kept with the rows. [`number`] has numbers that a
-//! thunk can add to without reading them. Reads from outside a thunk are
-//! `row` and `rows` of a database, and
-//! [`row`](crate::client::staged::Stage::row) of a stage. `guide::tables`
-//! teaches them. Tests: `tests/table/`.
-//!
-//! ```
-//! # use plimsoll_core as plimsoll;
-//! use plimsoll::table::Table;
-//! use plimsoll::thunk::{Direction, Evaluation, Thunk};
-//! use plimsoll::transaction::{Abort, Footprint};
-//! use serde::{Deserialize, Serialize};
-//!
-//! #[derive(Serialize, Deserialize)]
-//! struct Post {
-//!     text: String,
-//! }
-//!
-//! /// The posts of a user by number.
-//! const POSTS: Table<(String, u64), Post> = Table::new("posts");
-//!
-//! /// Adds a post behind the last one of its user.
-//! #[derive(Serialize, Deserialize)]
-//! struct Publish {
-//!     user: String,
-//!     number: u64,
-//!     text: String,
-//! }
-//!
-//! impl Thunk for Publish {
-//!     const NAME: &'static str = "publish";
-//!     const VERSION: u32 = 1;
-//!     type Output = ();
-//!
-//!     fn footprint(&self) -> Footprint {
-//!         Footprint::new()
-//!             .scan(POSTS.prefix((&self.user,)))
-//!             .write(POSTS.key((&self.user, self.number)))
-//!     }
-//!
-//!     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
-//!         let range = POSTS.prefix((&self.user,));
-//!         let last = POSTS.scan(evaluation, &range, 1, Direction::Backward)?;
-//!         if last.iter().any(|((_, number), _)| *number >= self.number) {
-//!             return Err(Abort::Refused(format!("{} has posted more already", self.user)));
-//!         }
-//!         let text = self.text.clone();
-//!         POSTS.put(evaluation, (&self.user, self.number), &Post { text })
-//!     }
-//! }
-//! ```
+//! thunk can add to without reading them. Tests: `tests/table/`.
 
 mod audit;
 pub mod catalog;
@@ -79,11 +24,12 @@ pub mod feed;
 pub mod index;
 pub mod key;
 pub mod key_scan;
-mod key_type;
+pub mod key_type;
 mod lookup;
 mod maintenance;
 mod named;
 pub mod number;
+pub mod own;
 mod partition;
 pub(crate) mod recent;
 mod remembered;
@@ -100,9 +46,7 @@ pub use definition::{Definition, Migration};
 pub use feed::{Feed, FeedMark, InvalidFeedMark};
 pub use index::{Index, IndexEntries, IndexedTable, Indexes, Indexing, Taken};
 pub use key::{KeyError, TableKey};
-#[doc(hidden)]
 pub use key_type::KeyType;
-#[doc(hidden)]
 pub use lookup::Lookup;
 pub use named::Row;
 pub use number::Number;
@@ -131,6 +75,52 @@ const NAME_END: u8 = 0;
 ///
 /// It is a name and two types, and costs nothing to make or to copy: define it as a constant. The
 /// third type says whether the rows have entries in other tables, see [`IndexedTable`].
+///
+/// ```
+/// # use plimsoll_core as plimsoll;
+/// use plimsoll::table::Table;
+/// use plimsoll::thunk::{Direction, Evaluation, Thunk};
+/// use plimsoll::transaction::{Abort, Footprint};
+/// use serde::{Deserialize, Serialize};
+///
+/// #[derive(Serialize, Deserialize)]
+/// struct Post {
+///     text: String,
+/// }
+///
+/// /// The posts of a user by number.
+/// const POSTS: Table<(String, u64), Post> = Table::new("posts");
+///
+/// /// Adds a post behind the last one of its user.
+/// #[derive(Serialize, Deserialize)]
+/// struct Publish {
+///     user: String,
+///     number: u64,
+///     text: String,
+/// }
+///
+/// impl Thunk for Publish {
+///     const NAME: &'static str = "publish";
+///     const VERSION: u32 = 1;
+///     type Output = ();
+///
+///     fn footprint(&self) -> Footprint {
+///         Footprint::new()
+///             .scan(POSTS.prefix((&self.user,)))
+///             .write(POSTS.key((&self.user, self.number)))
+///     }
+///
+///     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
+///         let range = POSTS.prefix((&self.user,));
+///         let last = POSTS.scan(evaluation, &range, 1, Direction::Backward)?;
+///         if last.iter().any(|((_, number), _)| *number >= self.number) {
+///             return Err(Abort::Refused(format!("{} has posted more already", self.user)));
+///         }
+///         let text = self.text.clone();
+///         POSTS.put(evaluation, (&self.user, self.number), &Post { text })
+///     }
+/// }
+/// ```
 pub struct Table<K, V, I = ()> {
     name: &'static str,
     indexes: I,
@@ -296,19 +286,16 @@ fn decode_key<K: TableKey>(table: &'static str, key: &Key) -> Result<K, RowError
 }
 
 /// The range of all keys of the table with this name.
-#[doc(hidden)]
 pub fn range_of(table: &str) -> KeyRange {
     KeyRange::prefix(Key::new([table.as_bytes(), &[NAME_END]].concat()))
 }
 
 /// Whether a key has the form of a row's key.
-#[doc(hidden)]
 pub fn is_row(key: &Key) -> bool {
     name_in(key.as_bytes()).is_some()
 }
 
 /// The name of the table to which a row with this key belongs. None if it is no key of a table.
-#[doc(hidden)]
 pub fn name_in(key: &[u8]) -> Option<&str> {
     codec::table_in(key)
 }
@@ -372,8 +359,22 @@ impl<K, V, I> Table<K, V, I> {
         described
     }
 
+    /// The range of all keys of the table.
+    pub fn all(&self) -> KeyRange {
+        KeyRange::prefix(self.first())
+    }
+
+    /// The first key of the table's range: no row has a lower one.
+    fn first(&self) -> Key {
+        let mut bytes = Vec::new();
+        begin(self.name, &mut bytes);
+        Key::new(bytes)
+    }
+}
+
+#[doc(hidden)]
+impl<K, V, I> Table<K, V, I> {
     /// Fails if a stored value was written under another key type.
-    #[doc(hidden)]
     pub fn check_key_type(&self, value: &Value) -> Result<(), RowError> {
         check_key_type(self.name, self.key_type, value)
     }
@@ -392,18 +393,6 @@ impl<K, V, I> Table<K, V, I> {
                       `rows_by` elsewhere",
             })
         })
-    }
-
-    /// The range of all keys of the table.
-    pub fn all(&self) -> KeyRange {
-        KeyRange::prefix(self.first())
-    }
-
-    /// The first key of the table's range: no row has a lower one.
-    fn first(&self) -> Key {
-        let mut bytes = Vec::new();
-        begin(self.name, &mut bytes);
-        Key::new(bytes)
     }
 }
 

@@ -117,22 +117,6 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         }
     }
 
-    /// Whether reads show a stored row at `now`.
-    #[doc(hidden)]
-    pub fn is_seen(&self, key: K::Borrowed<'_>, value: &V, now: Hlc) -> bool {
-        self.end_of(key, value).is_none_or(|end| now < end)
-    }
-
-    /// When a row ends, if it does.
-    pub fn end_of(&self, key: K::Borrowed<'_>, value: &V) -> Option<Hlc> {
-        if !self.has_rule() {
-            return None;
-        }
-        let mut entries = IndexEntries::end_only();
-        self.add_to(&mut entries, key, value);
-        entries.end()
-    }
-
     /// The row at `key`, even if the rule says that it has ended.
     fn stored(&self, evaluation: &mut Evaluation<'_>, key: K::Borrowed<'_>) -> Result<Option<V>, Abort> {
         let row = self.key(key);
@@ -156,6 +140,24 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
     pub(super) fn entries_of_stored(&self, row: &Key, stored: &Value) -> Result<IndexEntries, RowError> {
         let (key, value) = self.decode_row(row, stored)?;
         Ok(self.entries(key.borrowed(), &value))
+    }
+}
+
+#[doc(hidden)]
+impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
+    /// Whether reads show a stored row at `now`.
+    pub fn is_seen(&self, key: K::Borrowed<'_>, value: &V, now: Hlc) -> bool {
+        self.end_of(key, value).is_none_or(|end| now < end)
+    }
+
+    /// When a row ends, if it does.
+    pub fn end_of(&self, key: K::Borrowed<'_>, value: &V) -> Option<Hlc> {
+        if !self.has_rule() {
+            return None;
+        }
+        let mut entries = IndexEntries::end_only();
+        self.add_to(&mut entries, key, value);
+        entries.end()
     }
 }
 

@@ -51,6 +51,7 @@ impl ActionId {
         Self(JobId(u128::from_be_bytes(bytes)))
     }
 
+    #[doc(hidden)]
     pub fn row_key(self) -> Key {
         key_in(ACTIONS, &[&self.bytes()])
     }

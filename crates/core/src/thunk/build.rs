@@ -8,6 +8,7 @@ use bincode::{Decode, Encode};
 
 use crate::codec;
 use crate::key::{Key, Value};
+use crate::thunk::View;
 use crate::thunk::job::MAINTENANCE_PREFIX;
 use crate::transaction::ThunkId;
 
@@ -149,6 +150,17 @@ pub fn switch() -> ThunkId {
     }
 }
 
+#[inline]
 pub fn is_switch(thunk: &ThunkId) -> bool {
     thunk.name == SWITCH
+}
+
+/// Adds bytes to the hash of a program.
+pub fn extend_hash(bytes: &[u8], before: u64) -> u64 {
+    xxhash_rust::xxh3::xxh3_64_with_seed(bytes, before)
+}
+
+/// The last switch in a state.
+pub fn active_in(view: &dyn View) -> Option<Active> {
+    Active::of(&view.catalog(&Active::key())?)
 }

@@ -6,6 +6,7 @@ use crate::transaction::Footprint;
 impl Footprint {
     /// The footprint of an open transaction.
     #[inline]
+    #[doc(hidden)]
     pub fn of_all_keys() -> Self {
         Self {
             ranges: vec![KeyRange::from(Key::default())],

@@ -149,13 +149,16 @@ impl JobId {
         self.0 as u8 % SHARDS
     }
 
-    pub fn job_key(self) -> Key {
-        key_in(JOBS, &[&self.0.to_be_bytes()])
-    }
-
     pub(super) fn of_job_key(key: &Key) -> Option<Self> {
         let id = key.as_bytes().strip_prefix(key_in(JOBS, &[]).as_bytes())?;
         Some(Self(u128::from_be_bytes(id.try_into().ok()?)))
+    }
+}
+
+#[doc(hidden)]
+impl JobId {
+    pub fn job_key(self) -> Key {
+        key_in(JOBS, &[&self.0.to_be_bytes()])
     }
 
     pub fn failure_key(self) -> Key {
@@ -193,6 +196,7 @@ pub struct Job {
     pub postponed: u32,
 }
 
+#[doc(hidden)]
 impl Job {
     pub fn thunk(&self) -> ThunkId {
         ThunkId {
@@ -238,6 +242,7 @@ pub struct Failure {
     pub count: u64,
 }
 
+#[doc(hidden)]
 impl Failure {
     /// The error of a job whose run has crashed the nodes while this build was active.
     pub fn pause(build: impl fmt::Display) -> String {
@@ -293,7 +298,6 @@ fn counted_by(key: &Key) -> Option<ThunkId> {
 }
 
 /// The schedule in brief. Reading it costs the same however many jobs wait.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// How many jobs of each thunk wait.
@@ -352,7 +356,6 @@ impl Outlook {
 }
 
 /// The jobs that are submitted in one round. A run has no job if a raw write has removed that.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct Agenda {
     pub runs: Vec<(Run, Option<Job>)>,

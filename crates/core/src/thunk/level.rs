@@ -30,23 +30,25 @@ impl Level {
     /// The lowest level whose data this release reads.
     pub const OLDEST: Self = Self(2);
 
-    /// The lowest level at which this release runs, which is that of the release before.
-    pub const FLOOR: Self = Self(6);
-
     /// The highest level that this release supports. It rises with releases.
     pub const CURRENT: Self = Self(7);
-
-    /// The name of the thunk that raises a cluster's level.
-    #[doc(hidden)]
-    pub const THUNK: &'static str = "plimsoll.level";
-
-    pub const fn new(number: u32) -> Self {
-        Self(number)
-    }
 
     /// The number of the level.
     pub const fn number(self) -> u32 {
         self.0
+    }
+}
+
+#[doc(hidden)]
+impl Level {
+    /// The lowest level at which this release runs, which is that of the release before.
+    pub const FLOOR: Self = Self(6);
+
+    /// The name of the thunk that raises a cluster's level.
+    pub const THUNK: &'static str = "plimsoll.level";
+
+    pub const fn new(number: u32) -> Self {
+        Self(number)
     }
 
     /// The level at which a node runs whose cluster is known to have reached this one.
@@ -61,7 +63,6 @@ impl Level {
 
     /// The level with which a cluster began, which may be one that this release does not support.
     /// From level 4 on the id holds the number. A UUID of version 4 means 2, and any other id 3.
-    #[doc(hidden)]
     pub fn at_genesis(genesis: GenesisId) -> Self {
         let id = uuid::Uuid::from_u128(genesis.number());
         if id.as_bytes()[4..8] == MARKER {
@@ -74,7 +75,6 @@ impl Level {
     }
 
     /// The genesis of a cluster that begins at this level, from random bits.
-    #[doc(hidden)]
     pub fn genesis(self, random: u128) -> GenesisId {
         let mut bytes = random.to_be_bytes();
         let id = match self.0 {

@@ -1,5 +1,6 @@
 //! Counts and times the runs of one of a program's functions. No result depends on it.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -51,6 +52,37 @@ impl Figures {
     /// Whether a call has passed half of the cost limit.
     pub fn is_costly(&self) -> bool {
         self.highest_cost > self.cost_limit / 2
+    }
+
+    /// The figures of a function in the status page's JSON, and in that of `plimsoll functions`.
+    pub fn shown(&self) -> impl serde::Serialize {
+        #[derive(serde::Serialize)]
+        struct Shown<'a> {
+            name: &'a str,
+            kind: &'static str,
+            version: Option<u32>,
+            calls: u64,
+            aborts: u64,
+            panics: u64,
+            time_ms: f64,
+            highest_cost: u64,
+            cost_limit: u64,
+            costly: bool,
+            subscribers: u64,
+        }
+        Shown {
+            name: &self.function.name,
+            kind: self.kind(),
+            version: (!self.is_query).then_some(self.function.version),
+            calls: self.calls,
+            aborts: self.aborts,
+            panics: self.panics,
+            time_ms: self.time.as_secs_f64() * 1e3,
+            highest_cost: self.highest_cost,
+            cost_limit: self.cost_limit,
+            costly: self.is_costly(),
+            subscribers: self.subscribers,
+        }
     }
 }
 
@@ -176,4 +208,29 @@ impl Drop for Timer<'_> {
             counts.last_slow_run.store(counts.runs.load(Relaxed), Relaxed);
         }
     }
+}
+
+/// Combines the figures of several nodes, with the longest time first. Every replica evaluates a
+/// thunk, so that gets the highest figure of any node, while those of a query add up.
+pub fn combined<'a>(all: impl IntoIterator<Item = &'a Figures>) -> Vec<Figures> {
+    let mut by_function = BTreeMap::<_, Figures>::new();
+    for one in all {
+        let join = if one.is_query { u64::saturating_add } else { u64::max };
+        let add = |sum: &mut Figures| {
+            sum.calls = join(sum.calls, one.calls);
+            sum.aborts = join(sum.aborts, one.aborts);
+            sum.panics = join(sum.panics, one.panics);
+            sum.subscribers = join(sum.subscribers, one.subscribers);
+            sum.highest_cost = sum.highest_cost.max(one.highest_cost);
+            sum.time = match one.is_query {
+                true => sum.time.saturating_add(one.time),
+                false => sum.time.max(one.time),
+            };
+        };
+        let entry = by_function.entry((&one.function, one.is_query));
+        entry.and_modify(add).or_insert_with(|| one.clone());
+    }
+    let mut combined = Vec::from_iter(by_function.into_values());
+    combined.sort_by_key(|figures| std::cmp::Reverse(figures.time));
+    combined
 }

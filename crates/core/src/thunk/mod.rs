@@ -1,20 +1,4 @@
 //! Thunks: transactions as deterministic functions.
-//!
-//! A program marks a function with `#[thunk]`, which implements [`Thunk`] for its arguments. It
-//! registers that type in a [`Registry`], and submits values of it. `guide::transactions` teaches
-//! them. Every replica evaluates a thunk at the transaction's timestamp, through an [`Evaluation`].
-//! A thunk may touch any key, unless it declares a footprint.
-//!
-//! Evaluation must be deterministic. It may depend on the arguments, on what the thunk reads, and
-//! on what [`Evaluation`] offers ([`now`](Evaluation::now), [`rng`](Evaluation::rng)). It may
-//! depend on nothing else: no clock, no other randomness, no order of a hash map. It must not
-//! depend on the wording of an [`Abort`] either: nodes of different builds may word a panic or a
-//! decoding error differently. Floating-point functions such as `exp`, `sin` and `powf` differ
-//! between processors, so take them from the `libm` crate instead of the standard library.
-//!
-//! Replicas compare digests of what they evaluated, and a replica whose digest differs stops
-//! serving. [`Registry::evaluate_twice`] finds such thunks earlier. Embedded databases use it in
-//! debug builds.
 
 mod access;
 pub mod action_queue;
@@ -23,8 +7,10 @@ pub mod action_tally;
 pub mod arrow;
 pub mod build;
 mod builtin;
+pub mod called;
 pub mod coldness;
 mod cost;
+pub mod details;
 pub mod draws;
 mod evaluation;
 pub mod expiry;
@@ -32,6 +18,7 @@ mod footprint;
 mod formats;
 mod guards;
 pub mod ignored;
+pub mod interface;
 mod invocation;
 pub mod job;
 mod legacy;
@@ -58,21 +45,18 @@ pub use builtin::{
     Append, Collect, CompareAndSet, Delete, DeleteRange, Entry, Expected, Gave, Get, Increment, Intent, Merge,
     Operation, Operations, Order, Put, PutIfAbsent, Write, Written, register_builtins, restore,
 };
-#[doc(hidden)]
 pub use builtin::{DeleteRanges, Restoring};
 pub use cost::Effects;
 pub use evaluation::{Evaluation, other_type};
 
 pub use crate::key::Direction;
 pub use crate::record::{Keys, Retry, Skipped, Stages, required};
-#[doc(hidden)]
 pub use crate::record::{Wrapped, is_submitted_by_nodes, unwrapped};
 pub use builtin::Refuse;
 pub use builtin::administer;
 pub(crate) use builtin::administer::needs_stamp;
 pub use formats::FormatError;
 pub use guards::{Guards, Seen};
-#[doc(hidden)]
 pub use job::Agenda;
 pub use legacy::Guarded;
 pub use level::Level;
@@ -87,7 +71,7 @@ pub use rand::{
     seq::{IndexedRandom, SliceRandom},
 };
 pub(crate) use registry::{Destination, Maintenance};
-pub use registry::{FootprintError, RESERVED_PREFIX, Registry, RegistryError, ThunkList, UnknownThunk};
+pub use registry::{FootprintError, RESERVED_PREFIX, Registry, RegistryError, ThunkList, UnknownThunk, registry_at};
 pub use reservation::{Reservation, Reservations, Reserve};
 pub use resolve::{Resolution, Resolve};
 pub use schedule::RunFailed;

@@ -15,11 +15,13 @@ use super::unwind::catch;
 use super::view::{Portion, View};
 use super::{Evaluation, Thunk};
 use crate::codec;
+use crate::codec::EncodeError;
 use crate::id::TransactionId;
 use crate::key::{Direction, Key, KeyRange, Value};
+use crate::limits::RECORD_BYTES_MAX;
 use crate::record::Rules;
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Versioned};
+use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction, Versioned};
 
 /// The part of the catalog that says which indexes are ready.
 const INDEXES: &[u8] = b"~plimsoll.indexes\0";
@@ -226,4 +228,23 @@ impl View for Recorded<'_> {
         }
         self.live.catalog(key)
     }
+}
+
+/// The dry run that calls a query function.
+pub fn query_call(thunk: ThunkId, arguments: Value) -> Transaction {
+    Transaction {
+        id: TransactionId::from_u128(0),
+        thunk,
+        arguments,
+        footprint: Footprint::new(),
+    }
+}
+
+/// The encoded arguments of a query function, which any build reads.
+///
+/// # Errors
+///
+/// They have no encoding.
+pub fn query_arguments<Q: QueryFn>(query: &Q) -> Result<Value, EncodeError> {
+    codec::call::by_name(query).map_or_else(|| codec::encode_value_within(query, RECORD_BYTES_MAX), Ok)
 }

@@ -66,7 +66,7 @@ pub struct Registry {
     index_owners: BTreeMap<&'static str, &'static str>,
     /// The registered feeds, each with the name of its table and the description of that one's
     /// keys.
-    pub feeds: BTreeMap<&'static str, (&'static str, Vec<u8>)>,
+    pub(crate) feeds: BTreeMap<&'static str, (&'static str, Vec<u8>)>,
     /// For each registered action, whether it can read some arguments.
     pub(crate) actions: BTreeMap<&'static str, fn(&Value) -> bool>,
     build: Option<Build>,
@@ -300,16 +300,8 @@ impl Registry {
         self.layout.as_deref()
     }
 
-    /// Removes thunks, so that the registry stands for an earlier release in a test.
-    #[doc(hidden)]
-    pub fn without(mut self, is_removed: impl Fn(&ThunkId) -> bool) -> Self {
-        self.thunks.retain(|thunk, _| !is_removed(thunk));
-        self
-    }
-
     /// Removes the raises to higher levels, so that a cluster with this registry stays at `level`.
-    #[doc(hidden)]
-    pub fn without_levels_above(self, level: Level) -> Self {
+    pub(crate) fn without_levels_above(self, level: Level) -> Self {
         self.without(|thunk| level.above().any(|higher| higher.thunk() == *thunk))
     }
 
@@ -408,35 +400,6 @@ impl Registry {
         }
     }
 
-    /// Evaluates `transaction` at `now` over `view`. Returns its outcome, its writes if it
-    /// committed, and its cost.
-    ///
-    /// A panic of the thunk is caught, and aborts the transaction. The panic hook of the process
-    /// reports it first, like any other panic.
-    ///
-    /// # Errors
-    ///
-    /// The thunk is not registered. Then nothing is known of the outcome.
-    pub fn evaluate(
-        &self,
-        transaction: &Transaction,
-        now: Timestamp,
-        view: &dyn View,
-    ) -> Result<Effects, UnknownThunk> {
-        self.evaluate_parsed(&Header::of(transaction), now, view)
-    }
-
-    pub fn evaluate_parsed(
-        &self,
-        header: &Header<'_>,
-        now: Timestamp,
-        view: &dyn View,
-    ) -> Result<Effects, UnknownThunk> {
-        let mut effects = self.evaluate_record(header, now, view)?;
-        view.conclude(&mut effects.outcome, &mut effects.writes);
-        Ok(effects)
-    }
-
     fn evaluate_record(&self, header: &Header<'_>, now: Timestamp, view: &dyn View) -> Result<Effects, UnknownThunk> {
         let Header { transaction, call, .. } = header;
         match call.kind {
@@ -464,6 +427,107 @@ impl Registry {
             let invocation = Invocation::of(header, &transaction.arguments, now);
             self.invoke(&invocation, &Access::Declared(&transaction.footprint), view)
         }
+    }
+
+    /// Whether this thunk [finds its keys](Thunk::FINDS_KEYS). Returns `false` if it is not
+    /// registered.
+    pub fn finds_keys(&self, thunk: &ThunkId) -> bool {
+        self.finds_keys_if_known(thunk).unwrap_or(false)
+    }
+
+    /// The [hash of this thunk's source](Thunk::BODY_HASH), if it is registered and has one.
+    pub fn body_hash(&self, thunk: &ThunkId) -> Option<u64> {
+        self.find(thunk)?.body_hash()
+    }
+
+    /// Evaluates a thunk that is no wrapper.
+    pub(super) fn invoke(
+        &self,
+        invocation: &Invocation<'_>,
+        access: &Access<'_>,
+        view: &dyn View,
+    ) -> Result<Effects, UnknownThunk> {
+        let code = self.code(invocation.thunk)?;
+        let evaluate = || self.run_code(code, invocation, access.clone(), view).0;
+        let effects = evaluate();
+        if let Some(meter) = &code.meter
+            && !invocation.is_tentative
+            && !view.is_abandoned()
+        {
+            meter.count(effects.abort(), effects.cost);
+        }
+        Ok(match self.evaluates_twice {
+            false => effects,
+            true => twice::agreed(invocation.thunk, effects, evaluate),
+        })
+    }
+
+    fn run_code(
+        &self,
+        code: &Function,
+        invocation: &Invocation<'_>,
+        access: Access<'_>,
+        view: &dyn View,
+    ) -> (Effects, Footprint) {
+        let _timer = code.meter.as_deref().and_then(Meter::start);
+        run_once(invocation, access, view, &|evaluation| {
+            evaluation.shared_indexes.clone_from(&self.shared_indexes);
+            match invocation.next_batch.zip(invocation.run) {
+                Some((next, run)) => code.evaluate(&evaluation.begin_batch(run, invocation.thunk, next)?, evaluation),
+                None => code.evaluate(invocation.arguments, evaluation),
+            }
+        })
+    }
+
+    /// The same as [`code`](Self::code), for a query too.
+    pub(super) fn any_code(&self, id: &ThunkId) -> Result<&Function, UnknownThunk> {
+        self.queries.get(id).map_or_else(|| self.code(id), Ok)
+    }
+
+    #[inline]
+    pub(super) fn code(&self, thunk: &ThunkId) -> Result<&Function, UnknownThunk> {
+        self.find(thunk).ok_or_else(|| self.unknown(thunk))
+    }
+
+    #[inline]
+    fn find(&self, thunk: &ThunkId) -> Option<&Function> {
+        self.find_named(thunk.borrowed())
+    }
+
+    #[inline]
+    fn find_named(&self, thunk: ThunkName<'_>) -> Option<&Function> {
+        let (entries, hash) = (self.thunks.raw_entry_v1(), hash_of_name(thunk.name));
+        Some(entries.from_hash(hash, move |known| thunk.is(known))?.1)
+    }
+
+    #[cold]
+    fn unknown(&self, thunk: &ThunkId) -> UnknownThunk {
+        let of_name = self.thunks.keys().filter(|known| known.name == thunk.name);
+        UnknownThunk {
+            thunk: thunk.clone(),
+            versions: of_name.map(|known| known.version).collect(),
+        }
+    }
+}
+
+#[doc(hidden)]
+impl Registry {
+    /// Evaluates `transaction` at `now` over `view`. Returns its outcome, its writes if it
+    /// committed, and its cost.
+    ///
+    /// A panic of the thunk is caught, and aborts the transaction. The panic hook of the process
+    /// reports it first, like any other panic.
+    ///
+    /// # Errors
+    ///
+    /// The thunk is not registered. Then nothing is known of the outcome.
+    pub fn evaluate(
+        &self,
+        transaction: &Transaction,
+        now: Timestamp,
+        view: &dyn View,
+    ) -> Result<Effects, UnknownThunk> {
+        self.evaluate_parsed(&Header::of(transaction), now, view)
     }
 
     /// Evaluates `transaction` to learn what its effects would be. If its thunk
@@ -516,11 +580,25 @@ impl Registry {
         }
         Ok((effects, found))
     }
+}
 
-    /// Whether this thunk [finds its keys](Thunk::FINDS_KEYS). Returns `false` if it is not
-    /// registered.
-    pub fn finds_keys(&self, thunk: &ThunkId) -> bool {
-        self.finds_keys_if_known(thunk).unwrap_or(false)
+#[doc(hidden)]
+impl Registry {
+    /// Removes thunks, so that the registry stands for an earlier release in a test.
+    pub fn without(mut self, is_removed: impl Fn(&ThunkId) -> bool) -> Self {
+        self.thunks.retain(|thunk, _| !is_removed(thunk));
+        self
+    }
+
+    pub fn evaluate_parsed(
+        &self,
+        header: &Header<'_>,
+        now: Timestamp,
+        view: &dyn View,
+    ) -> Result<Effects, UnknownThunk> {
+        let mut effects = self.evaluate_record(header, now, view)?;
+        view.conclude(&mut effects.outcome, &mut effects.writes);
+        Ok(effects)
     }
 
     /// The same; `None` for a thunk that is not registered.
@@ -533,82 +611,8 @@ impl Registry {
         self.find(thunk).is_some_and(|code| code.thunk_type() == Some(of))
     }
 
-    /// The [hash of this thunk's source](Thunk::BODY_HASH), if it is registered and has one.
-    pub fn body_hash(&self, thunk: &ThunkId) -> Option<u64> {
-        self.find(thunk)?.body_hash()
-    }
-
-    /// Evaluates a thunk that is no wrapper.
-    pub(super) fn invoke(
-        &self,
-        invocation: &Invocation<'_>,
-        access: &Access<'_>,
-        view: &dyn View,
-    ) -> Result<Effects, UnknownThunk> {
-        let code = self.code(invocation.thunk)?;
-        let evaluate = || self.run_code(code, invocation, access.clone(), view).0;
-        let effects = evaluate();
-        if let Some(meter) = &code.meter
-            && !invocation.is_tentative
-            && !view.is_abandoned()
-        {
-            meter.count(effects.abort(), effects.cost);
-        }
-        Ok(match self.evaluates_twice {
-            false => effects,
-            true => twice::agreed(invocation.thunk, effects, evaluate),
-        })
-    }
-
-    fn run_code(
-        &self,
-        code: &Function,
-        invocation: &Invocation<'_>,
-        access: Access<'_>,
-        view: &dyn View,
-    ) -> (Effects, Footprint) {
-        let _timer = code.meter.as_deref().and_then(Meter::start);
-        run_once(invocation, access, view, &|evaluation| {
-            evaluation.shared_indexes.clone_from(&self.shared_indexes);
-            match invocation.next_batch.zip(invocation.run) {
-                Some((next, run)) => code.evaluate(&evaluation.begin_batch(run, invocation.thunk, next)?, evaluation),
-                None => code.evaluate(invocation.arguments, evaluation),
-            }
-        })
-    }
-
-    /// The same as [`code`](Self::code), for a query too.
-    pub(super) fn any_code(&self, id: &ThunkId) -> Result<&Function, UnknownThunk> {
-        self.queries.get(id).map_or_else(|| self.code(id), Ok)
-    }
-
     pub fn types_of(&self, id: &ThunkId) -> Option<Types> {
         self.any_code(id).ok()?.types()
-    }
-
-    #[inline]
-    pub(super) fn code(&self, thunk: &ThunkId) -> Result<&Function, UnknownThunk> {
-        self.find(thunk).ok_or_else(|| self.unknown(thunk))
-    }
-
-    #[inline]
-    fn find(&self, thunk: &ThunkId) -> Option<&Function> {
-        self.find_named(thunk.borrowed())
-    }
-
-    #[inline]
-    fn find_named(&self, thunk: ThunkName<'_>) -> Option<&Function> {
-        let (entries, hash) = (self.thunks.raw_entry_v1(), hash_of_name(thunk.name));
-        Some(entries.from_hash(hash, move |known| thunk.is(known))?.1)
-    }
-
-    #[cold]
-    fn unknown(&self, thunk: &ThunkId) -> UnknownThunk {
-        let of_name = self.thunks.keys().filter(|known| known.name == thunk.name);
-        UnknownThunk {
-            thunk: thunk.clone(),
-            versions: of_name.map(|known| known.version).collect(),
-        }
     }
 }
 
@@ -690,4 +694,9 @@ impl ThunkId {
             version: T::VERSION,
         }
     }
+}
+
+/// Makes a registry stand for the release of `level`, in tests of upgrades.
+pub fn registry_at(registry: Registry, level: Level) -> Registry {
+    registry.without_levels_above(level)
 }

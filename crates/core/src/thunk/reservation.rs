@@ -139,7 +139,6 @@ impl Reserve {
     }
 
     /// What ends this reservation.
-    #[doc(hidden)]
     #[must_use]
     pub fn release(mut self) -> Self {
         self.keys.retain(|key| group_named(key).is_some());
@@ -168,7 +167,6 @@ impl Reservations {
     }
 
     /// Whether any client may name this key of the system, since it holds no rows.
-    #[doc(hidden)]
     pub fn is_open_to_all(key: &Key) -> bool {
         Self::is_under(key) || Mark::of(key).is_some()
     }

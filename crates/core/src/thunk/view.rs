@@ -18,7 +18,6 @@ pub trait View {
 
     /// The same, but it may pass over any rows that have expired at this time, as if they were
     /// deleted. Which of them it still returns may differ between replicas.
-    #[doc(hidden)]
     fn scan_skipping(
         &self,
         range: &KeyRange,
@@ -30,53 +29,44 @@ pub trait View {
     }
 
     /// Announces that these keys are about to be read. This has no visible effect.
-    #[doc(hidden)]
     fn announce(&self, _keys: &[Key]) {}
 
     /// Whether the result of the evaluation is no longer wanted. Then what was read last may be
     /// wrong, and the thunk gets an error in its place.
-    #[doc(hidden)]
     fn is_abandoned(&self) -> bool {
         false
     }
 
     /// Whether the database has groups.
-    #[doc(hidden)]
     fn has_groups(&self) -> bool {
         false
     }
 
     /// The group that owns `key`, if there are groups.
-    #[doc(hidden)]
     fn owner(&self, _key: &Key) -> Option<GroupId> {
         None
     }
 
     /// Has the last word on the effects of a record. If the view is still abandoned then, they do
     /// not count.
-    #[doc(hidden)]
     fn conclude(&self, _outcome: &mut Outcome, _writes: &mut BTreeMap<Key, Option<Value>>) {}
 
     /// Whether a transaction that is open in `group` may touch `key`.
-    #[doc(hidden)]
     fn is_in(&self, _group: GroupId, _key: &Key) -> bool {
         true
     }
 
     /// The same for all keys of a range.
-    #[doc(hidden)]
     fn is_all_in(&self, _group: GroupId, _range: &KeyRange) -> bool {
         true
     }
 
     /// A row of the catalog, which no footprint declares.
-    #[doc(hidden)]
     fn catalog(&self, key: &Key) -> Option<Value> {
         self.get(key).map(|found| found.value)
     }
 
     /// The same snapshot with the values that have expired, if this one hides them.
-    #[doc(hidden)]
     fn with_expired(&self) -> Option<&dyn View> {
         None
     }

@@ -1,9 +1,10 @@
-//! The consumer of a [feed](plimsoll_core::feed): which reads and transactions lead to its next batch.
+//! The consumer of a [feed](plimsoll_core::feed): which reads and transactions lead to its next
+//! batch.
 //!
 //! A shell calls [`Consumer::look`], and then does what each [`Step`] says. After a failure it
 //! begins again with `look`. All that must last is the mark, so any node can serve the next batch.
 
-pub(crate) mod lag;
+pub mod lag;
 
 use std::time::Duration;
 

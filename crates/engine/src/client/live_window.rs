@@ -6,7 +6,7 @@
 //!
 //! The window has a floor that keeps the replica's threads busy. Quick functions across a slow
 //! network need more, so each run that ends while the window is full widens it by one for
-//! [`CREDIT_FOR`]. By Little's law, what waits at the replica is then about that much work.
+//! `CREDIT_FOR`. By Little's law, what waits at the replica is then about that much work.
 
 use std::collections::VecDeque;
 use std::time::Duration;

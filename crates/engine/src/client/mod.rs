@@ -3,17 +3,17 @@
 //! Whatever can be found wrong with a transaction is refused before it is submitted, with a message
 //! that says what to do.
 
-pub(crate) mod consumer;
+pub mod consumer;
 pub mod failover;
-pub(crate) mod interest;
-pub(crate) mod live;
-pub(crate) mod live_results;
-pub(crate) mod live_window;
-pub(crate) mod paging;
-pub(crate) mod quorum_read;
+pub mod interest;
+pub mod live;
+pub mod live_results;
+pub mod live_window;
+pub mod paging;
+pub mod quorum_read;
 pub mod staged;
-pub(crate) mod tables;
-pub(crate) mod worker;
+pub mod tables;
+pub mod worker;
 
 use std::any::TypeId;
 
@@ -157,7 +157,7 @@ pub fn admit_call(
 /// Like [`admit_call`] without the footprint, for a node elsewhere, which computes and checks
 /// that anyway. A call that [`is_plainly_open`] gets its footprint, so any node can take it.
 /// Returns `None` unless it is an ordinary call of the program's.
-pub(crate) fn wrap_unchecked(
+pub fn wrap_unchecked(
     registry: &Registry,
     id: TransactionId,
     (thunk, arguments): (&ThunkId, &Value),
@@ -182,7 +182,7 @@ pub(crate) fn wrap_unchecked(
 
 /// Whether the [arguments] of a thunk pass [`admit_call`] as an open transaction. They were read
 /// back when they were encoded, so admission need not decode them again.
-pub(crate) fn is_plainly_open<T: Thunk>(registry: &Registry, thunk: &T) -> bool {
+pub fn is_plainly_open<T: Thunk>(registry: &Registry, thunk: &T) -> bool {
     fn is_empty(footprint: &dyn Fn() -> Footprint) -> bool {
         catch(|| footprint().is_empty()) == Ok(true)
     }
@@ -278,7 +278,7 @@ pub fn output<T: Thunk>(outcome: &Outcome) -> Result<Result<T::Output, Abort>, D
 }
 
 /// The same for all thunks whose output is an `O`.
-pub(crate) fn output_as<O: serde::de::DeserializeOwned>(outcome: &Outcome) -> Result<Result<O, Abort>, DecodeError> {
+pub fn output_as<O: serde::de::DeserializeOwned>(outcome: &Outcome) -> Result<Result<O, Abort>, DecodeError> {
     match outcome {
         Outcome::Committed(output) => catch(|| codec::call::decode_output(output).map(Ok)).unwrap_or_else(|message| {
             Err(DecodeError::Malformed {

@@ -7,7 +7,6 @@ use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::call::Answer;
-use super::legacy::Origin;
 use super::messages::Effect;
 use super::observer::Observer;
 use super::peer::{DeployMessage, Envelope, Frame, PeerMessage};
@@ -15,6 +14,7 @@ use super::state::damage::Damage;
 use super::state::findings::{Applied, Findings};
 use super::state::pipeline::Pipeline;
 use crate::executor::Journal;
+use crate::legacy::origin::Origin;
 use plimsoll_core::id::{GroupId, NodeId, RequestId, TransactionId};
 use plimsoll_core::record::Route;
 use plimsoll_core::thunk::build::{Active, Build};

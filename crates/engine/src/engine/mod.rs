@@ -47,7 +47,7 @@ pub(crate) mod peer;
 mod policy;
 mod quota;
 mod shape;
-pub(crate) mod state;
+pub mod state;
 mod status;
 // The machines beside the engine.
 mod reader;
@@ -62,6 +62,7 @@ mod jobs;
 mod legacy;
 mod reads;
 mod repair;
+pub mod restores;
 mod rollout;
 mod router;
 #[cfg(test)]
@@ -83,6 +84,7 @@ pub use quota::pool::{LongRun, Owner, Pool, RunId, Turn};
 pub use quota::share::{ClientShare, Intent};
 pub use reader::Reader;
 pub use reader::local::{ColdRead, LocalReader};
+pub use repair::opening::{Opening, enable_healing};
 pub use rollout::builds::Rollout;
 pub use router::Engine;
 pub use shape::Shape;

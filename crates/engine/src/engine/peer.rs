@@ -27,7 +27,7 @@ pub struct Frame {
 }
 
 impl Frame {
-    pub(crate) fn carries_results(&self) -> bool {
+    pub fn carries_results(&self) -> bool {
         self.envelope
             .as_ref()
             .is_some_and(|one| matches!(one.message, PeerMessage::Results { .. }))

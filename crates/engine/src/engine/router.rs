@@ -1,7 +1,7 @@
 //! The engine of a process: it routes inputs to the host and to its parts, and their results on.
 //!
-//! It fulfils the contract at the head of [`protocol`](plimsoll_protocol). Each step takes one input,
-//! lets every part do what is due, and publishes the result.
+//! It fulfils the contract at the head of [`protocol`](plimsoll_protocol). Each step takes one
+//! input, lets every part do what is due, and publishes the result.
 
 mod frames;
 mod rules;
@@ -20,7 +20,6 @@ use super::evaluation::Evaluation;
 use super::evaluation::watchdog::Watchdog;
 use super::inspection::{Inspection, Meters};
 use super::jobs::Jobs;
-use super::legacy::Origin;
 use super::legacy::homes::{self, Homes};
 use super::log::durability::Durability;
 use super::messages::{Effect, Input, Prices, Question, Report, Task, Work};
@@ -40,6 +39,7 @@ use super::rollout::levels::Levels;
 use super::rollout::{Deploys, release_journal};
 use super::shape::Shape;
 use super::worker::Worker;
+use crate::legacy::origin::Origin;
 use crate::replica::ReplicaState;
 use plimsoll_core::id::{GroupId, RequestId};
 use plimsoll_core::thunk::build::Build;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use super::computed::Computed;
 use super::serial::SerialExecutor;
-use super::steps::Computed;
 use plimsoll_core::handoff::Voiding;
 use plimsoll_core::record::Header;
 use plimsoll_core::thunk::Effects;
@@ -21,9 +21,9 @@ use plimsoll_store::Versions;
 /// [`lacking`](super::lacking).
 #[derive(Debug)]
 pub(crate) enum Decision {
-    /// The outcomes of ids decide it: its id is repeated, taken or too old, or it asks about another
-    /// id. This comes first, so that a repeated id gets its first outcome even if the record is void
-    ///
+    /// The outcomes of ids decide it: its id is repeated, taken or too old, or it asks about
+    /// another id. This comes first, so that a repeated id gets its first outcome even if the
+    /// record is void.
     Settled(Computed),
     /// It is void or skipped, by a switch, the fence of a restore, or a decree. This comes before
     /// the journal, where a held result stays after the other members have voided it.

@@ -5,10 +5,10 @@
 use std::sync::Arc;
 
 use super::checkpoint::Checkpoint;
+use super::computed::Computed;
 use super::digest::DigestFold;
 use super::outcomes::Outcomes;
 use super::serial::SerialExecutor;
-use super::steps::Computed;
 use plimsoll_core::key::{Direction, KeyRange};
 use plimsoll_core::thunk::{Order, Registry, expiry, restore};
 use plimsoll_store::versions::{DiskVersions, Flush, FlushReport, Flushed, FlushedVersions, Standing};

@@ -121,7 +121,7 @@ impl SnapshotIntake<DiskVersions> {
     /// # Errors
     ///
     /// The medium fails or is full.
-    pub fn spill(&mut self, bytes_min: u64) -> Result<(), StoreError> {
+    pub(crate) fn spill(&mut self, bytes_min: u64) -> Result<(), StoreError> {
         match &mut self.stage {
             Stage::Pieces(assembly) => assembly.spill(bytes_min),
             Stage::Nothing | Stage::Complete(_) => Ok(()),

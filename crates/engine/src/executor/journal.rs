@@ -101,7 +101,7 @@ impl Journal {
     }
 
     /// The result that holds these effects.
-    pub fn result_of(effects: &Effects) -> Value {
+    pub(crate) fn result_of(effects: &Effects) -> Value {
         let mut bytes = Vec::new();
         encode(effects, &mut bytes);
         Value::new(bytes)

@@ -3,8 +3,8 @@
 //! Every front applies the same rows before any record. From then on they are part of flushes,
 //! digests and snapshots like all data.
 
+use super::computed::Computed;
 use super::serial::SerialExecutor;
-use super::steps::Computed;
 use plimsoll_core::groups::GroupMap;
 use plimsoll_core::id::TransactionId;
 use plimsoll_core::key::{Direction, Key, KeyRange, SYSTEM_PREFIX};

@@ -18,8 +18,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::iter::successors;
 use std::sync::Arc;
 
+use super::computed::Computed;
 use super::resolve::target_of;
-use super::steps::Computed;
 use links::Early;
 use plimsoll_core::groups::Layout;
 use plimsoll_core::id::{GroupId, TransactionId};
@@ -257,7 +257,7 @@ impl Schedule {
     /// The record at `at` has its turn: everything below it was applied, and is read from the
     /// versions. Returns what is known of the record. If no helper evaluates it, the worker does so
     /// from now on.
-    pub fn come_to(&mut self, at: Timestamp) -> Turn {
+    pub(crate) fn come_to(&mut self, at: Timestamp) -> Turn {
         self.pass_below(at);
         let Some(slot) = self.slots.front_mut().filter(|slot| slot.at == at) else {
             return Turn::Open;
@@ -273,7 +273,7 @@ impl Schedule {
     }
 
     /// Removes the records below `at`, which were applied.
-    pub fn pass_below(&mut self, at: Timestamp) {
+    pub(crate) fn pass_below(&mut self, at: Timestamp) {
         while self.slots.front().is_some_and(|slot| slot.at < at) {
             self.pass_first();
         }
@@ -330,7 +330,7 @@ impl Schedule {
     }
 
     /// The same for all keys of a range.
-    pub fn written_within(&self, range: &KeyRange, at: Timestamp) -> BTreeMap<Key, (Timestamp, Option<Value>)> {
+    pub(crate) fn written_within(&self, range: &KeyRange, at: Timestamp) -> BTreeMap<Key, (Timestamp, Option<Value>)> {
         let keys = within(&self.written, range).map(|(key, _)| key);
         keys.filter_map(|key| Some((key.clone(), self.written(key, at)?)))
             .collect()

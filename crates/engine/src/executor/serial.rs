@@ -4,6 +4,7 @@
 //! This file has its state and the reads of it. `steps.rs` has the evaluation of a batch.
 
 use plimsoll_core::encoding::{Decode, Encode};
+use plimsoll_core::thunk::query::Queried;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -26,8 +27,8 @@ use plimsoll_store::{Portion, Versions};
 
 /// Evaluates records in order over versions that it owns.
 ///
-/// If versions can fail, every result is [checked](plimsoll_store::History::checked). No result that
-/// depends on a failed read is returned, and after the first failure no result at all.
+/// If versions can fail, every result is [checked](plimsoll_store::History::checked). No result
+/// that depends on a failed read is returned, and after the first failure no result at all.
 pub struct SerialExecutor<V> {
     registry: Arc<Registry>,
     pub(super) versions: V,
@@ -89,8 +90,8 @@ pub struct DryRun {
     /// The bytes that it touches, as [`EVALUATION_COST_MAX`](plimsoll_core::limits::EVALUATION_COST_MAX)
     /// counts them.
     pub cost: u64,
-    /// The keys that it touches, if the thunk has to [find](plimsoll_core::thunk::Thunk::FINDS_KEYS) them;
-    /// otherwise none.
+    /// The keys that it touches, if the thunk has to
+    /// [find](plimsoll_core::thunk::Thunk::FINDS_KEYS) them; otherwise none.
     pub found: Footprint,
 }
 
@@ -421,5 +422,18 @@ impl<V: Versions> View for Snapshot<'_, V> {
     ) -> Vec<(Key, Versioned)> {
         self.versions
             .portion_skipping(range, self.at, portion, direction, expired_at)
+    }
+}
+
+impl DryRun {
+    /// The run of a query function that this dry run at a snapshot reports.
+    pub fn queried(self, at: Hlc) -> Option<Queried> {
+        let Self {
+            outcome,
+            writes,
+            cost,
+            found,
+        } = self;
+        Queried::of_effects(at, Effects { outcome, writes, cost }, found)
     }
 }

@@ -11,12 +11,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::computed::Computed;
 use super::decided::{Decision, Release, Source};
 use super::feeds::Written;
 use super::journal::Journal;
 use super::outcomes::Outcomes;
 use super::serial::SerialExecutor;
-use plimsoll_core::codec::encoded_len;
 use plimsoll_core::handoff::{Batch, Evaluated};
 use plimsoll_core::id::TransactionId;
 use plimsoll_core::key::{Direction, Key, KeyRange, Value};
@@ -61,7 +61,7 @@ impl BatchRun<'_> {
     }
 
     /// The next record.
-    pub fn upcoming(&self) -> Option<Timestamp> {
+    pub(crate) fn upcoming(&self) -> Option<Timestamp> {
         self.batch.records.get(self.next).map(|(timestamp, _)| *timestamp)
     }
 
@@ -117,130 +117,6 @@ impl BatchRun<'_> {
     pub(crate) fn cut_before(&mut self, at: Timestamp) {
         self.upto = at.hlc.prev();
         self.next = self.batch.records.len();
-    }
-}
-
-/// The result of one record. Nothing has changed yet.
-#[derive(Clone, Debug)]
-pub struct Computed {
-    settlement: Settlement,
-    writes: BTreeMap<Key, Option<Value>>,
-    /// The content that is kept with the outcome, if this is the first outcome of its id.
-    first_of: Option<Content>,
-    /// The id that must not take effect any more.
-    cancels: Option<TransactionId>,
-    /// The bytes that were touched.
-    cost: u64,
-    /// Whether the record maintains tables.
-    is_maintenance: bool,
-}
-
-impl Computed {
-    /// The bytes that its evaluation has touched, as
-    /// [`EVALUATION_COST_MAX`](plimsoll_core::limits::EVALUATION_COST_MAX) counts them.
-    pub fn price(&self) -> u64 {
-        self.cost
-    }
-
-    /// How the record ended.
-    pub fn settlement(&self) -> &Settlement {
-        &self.settlement
-    }
-
-    /// The writes of the record.
-    pub(super) fn writes(&self) -> &BTreeMap<Key, Option<Value>> {
-        &self.writes
-    }
-
-    pub(super) fn written(&self) -> Written<'_> {
-        Written {
-            at: self.settlement.record,
-            writes: &self.writes,
-            is_maintenance: self.is_maintenance,
-        }
-    }
-
-    /// The number of bytes in the writes and the outcome.
-    pub(crate) fn bytes(&self) -> usize {
-        let bytes = |(key, value): (&Key, &Option<Value>)| {
-            key.as_bytes().len() + value.as_ref().map_or(0, |value| value.as_bytes().len())
-        };
-        let outcome = match &self.settlement.outcome {
-            Outcome::Committed(output) => output.as_bytes().len(),
-            Outcome::Aborted(abort) => encoded_len(abort),
-        };
-        outcome + self.writes.iter().map(bytes).sum::<usize>()
-    }
-
-    /// The result of a record that has this end and changes nothing.
-    fn settled(at: Timestamp, id: TransactionId, (effective, outcome): (Timestamp, Outcome)) -> Self {
-        Self {
-            settlement: Settlement {
-                record: at,
-                id,
-                effective,
-                outcome,
-            },
-            writes: BTreeMap::new(),
-            first_of: None,
-            cancels: None,
-            cost: 0,
-            is_maintenance: false,
-        }
-    }
-
-    /// The result of a record that changes nothing in this group, and leaves no outcome.
-    pub(super) fn passed(at: Timestamp, id: TransactionId) -> Self {
-        Self::settled(at, id, (at, Outcome::Aborted(Abort::Skipped)))
-    }
-
-    /// The same result with further writes.
-    pub(super) fn writing(mut self, writes: impl IntoIterator<Item = (Key, Option<Value>)>) -> Self {
-        match self.writes.is_empty() {
-            // A tree is built much faster from all its entries than from one after the other.
-            true => self.writes = writes.into_iter().collect(),
-            false => self.writes.extend(writes),
-        }
-        self
-    }
-
-    /// The same result in a group that does not keep the outcome of the id.
-    pub(super) fn without_outcome(self) -> Self {
-        Self { first_of: None, ..self }
-    }
-
-    /// Drops the writes of keys that belong to other groups.
-    pub(super) fn retain_writes(&mut self, is_owned: impl Fn(&Key) -> bool) {
-        self.writes.retain(|key, _| is_owned(key));
-    }
-
-    /// The result of a [`Resolve`] with this outcome, which may cancel an id.
-    pub(super) fn resolved(
-        at: Timestamp,
-        transaction: &Transaction,
-        (outcome, cancels): (Outcome, Option<TransactionId>),
-    ) -> Self {
-        Self {
-            first_of: Some(content_of(&transaction.thunk, &transaction.arguments)),
-            cancels,
-            ..Self::settled(at, transaction.id, (at, outcome))
-        }
-    }
-
-    /// The result of a record that was evaluated, as the first one of its id.
-    pub fn evaluated(at: Timestamp, transaction: &Transaction, effects: Effects) -> Self {
-        Self::of_effects(at, &Header::of(transaction), effects)
-    }
-
-    pub(crate) fn of_effects(at: Timestamp, header: &Header<'_>, effects: Effects) -> Self {
-        let takes_id = !matches!(effects.outcome, Outcome::Aborted(Abort::Void { .. }));
-        Self {
-            writes: effects.writes,
-            first_of: takes_id.then(|| header.content()),
-            cost: effects.cost,
-            is_maintenance: header.is_maintenance(),
-            ..Self::settled(at, header.transaction.id, (at, effects.outcome))
-        }
     }
 }
 
@@ -521,9 +397,9 @@ impl<V: Versions> SerialExecutor<V> {
         Ok(effects)
     }
 
-    /// Returns the result of a record that is [settled](Decision::Settled). An id that is too old is
-    /// refused, and so is the id of another transaction. An id with an outcome keeps it. A question
-    /// about another id can be answered here.
+    /// Returns the result of a record that is [settled](Decision::Settled). An id that is too old
+    /// is refused, and so is the id of another transaction. An id with an outcome keeps it. A
+    /// question about another id can be answered here.
     pub(crate) fn compute_without_thunk(&self, at: Timestamp, header: &Header<'_>) -> Option<Computed> {
         let transaction = header.transaction;
         let resolved = || Computed::resolved(at, transaction, self.ledger().resolve(transaction, at));

@@ -141,7 +141,7 @@ impl Recent {
     }
 
     /// The users' thunks that were evaluated above the first bound, and up to the second.
-    pub fn thunks_between(&self, (above, upto): (Hlc, Hlc)) -> BTreeSet<ThunkId> {
+    pub(crate) fn thunks_between(&self, (above, upto): (Hlc, Hlc)) -> BTreeSet<ThunkId> {
         let within = self.records.iter().filter(|(at, ..)| at.hlc > above && at.hlc <= upto);
         let thunks = within.map(|(_, record, _)| record.transaction.submitted_thunk());
         thunks

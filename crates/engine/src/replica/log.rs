@@ -2,9 +2,9 @@
 //!
 //! A log knows entries by number, and the protocol knows records by timestamp. This module stores
 //! for each run of entries the highest record in it. A run at the front can be dropped when all its
-//! records lie at or below the node's [floor](plimsoll_protocol::node::Node::log_floor). Before that,
-//! the entries that the node [restates](plimsoll_protocol::node::Node::restate) must be durable
-//! behind it. Tests: here, and `tests/pruning.rs`.
+//! records lie at or below the node's [floor](plimsoll_protocol::node::Node::log_floor). Before
+//! that, the entries that the node [restates](plimsoll_protocol::node::Node::restate) must be
+//! durable behind it. Tests: here, and `tests/pruning.rs`.
 
 #[cfg(test)]
 mod archive_tests;

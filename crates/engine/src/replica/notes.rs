@@ -122,7 +122,7 @@ impl Notes {
     }
 
     /// [`Notes::unjournalled_upto`] of the replica on `disk`, which is not changed.
-    pub fn unjournalled_on(disk: &dyn Disk, boot: Option<u64>) -> Hlc {
+    pub(crate) fn unjournalled_on(disk: &dyn Disk, boot: Option<u64>) -> Hlc {
         let is_there = disk.names().is_ok_and(|names| names.iter().any(|name| name == NAME));
         let file = is_there.then(|| disk.open(NAME).ok()).flatten();
         let note = file.and_then(|file| Note::read(&*file).ok());
@@ -301,7 +301,7 @@ impl Notes {
 
     /// Notes a record whose evaluation does not end, so that the next process does not evaluate it
     /// either. `evaluated` is the evaluated bound.
-    pub fn condemn(&mut self, at: Timestamp, evaluated: Hlc) {
+    pub(crate) fn condemn(&mut self, at: Timestamp, evaluated: Hlc) {
         self.tell_ahead(evaluated, Some(at));
         self.note.ends.insert((at, self.note.group), ENDS_MAX);
         self.write(UnderWay::Nothing);

@@ -148,13 +148,11 @@ pub trait ReplicaState: Send + Sync {
     fn flush_history(&mut self) {}
 
     /// The state, if it is on disk.
-    #[doc(hidden)]
     fn on_disk(&self) -> Option<&DiskState> {
         None
     }
 
     /// The same, for changes.
-    #[doc(hidden)]
     fn on_disk_mut(&mut self) -> Option<&mut DiskState> {
         None
     }
@@ -365,7 +363,7 @@ impl DiskState {
         self.executor.versions_mut().retain_among(groups);
     }
 
-    pub(crate) fn resize_cache(&mut self, bytes: usize) {
+    pub fn resize_cache(&mut self, bytes: usize) {
         self.options.cache_bytes = bytes;
         self.versions().resize_cache(bytes);
     }
@@ -593,4 +591,9 @@ impl ReplicaState for DiskState {
             false => self.executor.end_flush(flushed).map(Some),
         }
     }
+}
+
+/// Whether a replica has applied a switch.
+pub fn has_switched(state: &impl ReplicaState) -> bool {
+    state.executor().active.is_some()
 }

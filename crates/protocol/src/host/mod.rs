@@ -374,7 +374,7 @@ impl Host {
         self.pairs.differing()
     }
 
-    /// Up to where any key may be read here without a message, see [`Node::readable`].
+    /// Up to where any key may be read here without a message, see `Node::readable`.
     pub fn readable(&self, root: &Node) -> Option<Hlc> {
         let of_root = root.readable().filter(|_| self.layout.is_uniform())?;
         let bound = |(_, node): (_, &Node)| node.quarantine().is_none().then(|| node.evaluated());
@@ -427,7 +427,7 @@ impl Host {
         }
     }
 
-    /// See [`Node::note_damage`].
+    /// See `Node::note_damage`.
     pub fn note_damage(&mut self, root: &mut Node, group: GroupId) {
         match group {
             GroupId::ROOT => root.note_damage(),

@@ -135,6 +135,7 @@ impl Node {
         self.process.declarations.tables_of(node)
     }
 
+    #[inline]
     pub fn follows(&self, node: NodeId, build: Option<Build>) -> bool {
         self.process.declarations.follows(node, build)
     }

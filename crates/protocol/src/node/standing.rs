@@ -313,3 +313,11 @@ impl GroupState {
         succession.resting(&process.liveness, now, &self.config.profile)
     }
 }
+
+#[doc(hidden)]
+impl Stop {
+    /// The build for which a blocked node waits.
+    pub fn awaited_build(&self) -> Option<Build> {
+        Build::of_declared(&self.thunk).map(|(build, _)| build)
+    }
+}

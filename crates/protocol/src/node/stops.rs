@@ -90,6 +90,16 @@ impl Node {
     pub(crate) fn may_have_evaluated(&self, record: Timestamp) -> bool {
         self.state.replica.evaluation.reached(Some(record)) >= record.hlc
     }
+
+    /// Whether this node of the root group knows a decree that skips the record.
+    pub fn knows_skip_of(&self, record: Timestamp) -> bool {
+        self.skips(Hlc::ZERO).any(|(skipped, _)| skipped == record)
+    }
+
+    /// Whether this node of the root group knows a decree since a time that skips or voids records.
+    pub fn has_decreed_since(&self, time: Hlc) -> bool {
+        self.voidings(time).next().is_some() || self.skips(time).next().is_some()
+    }
 }
 
 /// The handlers of a group that owns keys.

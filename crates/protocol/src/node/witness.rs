@@ -123,4 +123,9 @@ impl Node {
             present,
         })
     }
+
+    /// What this node testifies to, if it is the only one of its process.
+    pub fn own_testimony(&self) -> Option<Testimony> {
+        self.testify([self].into_iter())
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! An operation that finds no file descriptor has changed nothing, so it is repeated after a pause.
 //! To the stores the shortage looks like a slow disk. Where the system does not tell whether a read
-//! would wait, the [last reads](warmth) decide.
+//! would wait, the last reads decide.
 
 mod warmth;
 

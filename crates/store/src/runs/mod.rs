@@ -17,7 +17,6 @@ mod fetch;
 mod file;
 mod filter;
 #[cfg(feature = "fuzzing")]
-#[doc(hidden)]
 pub mod fuzzing;
 mod keys;
 mod name;

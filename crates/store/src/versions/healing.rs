@@ -79,6 +79,7 @@ impl DiskVersions {
     }
 
     /// Why only a snapshot can help.
+    #[inline]
     pub fn loss(&self) -> Option<&StoreError> {
         self.store
             .failure()
@@ -105,11 +106,13 @@ impl DiskVersions {
     }
 
     /// Forgets that a read has met damage. Exclusive access means that its reader has been told.
+    #[inline]
     pub fn forgive(&mut self) -> Option<StoreError> {
         self.miss.take()
     }
 
     /// Fails for good if a read has met damage, because something was written that rests on it.
+    #[inline]
     pub fn fail_if_missed(&mut self) {
         if let Some(error) = self.forgive() {
             self.store.fail(error);

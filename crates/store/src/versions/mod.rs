@@ -230,6 +230,7 @@ impl DiskVersions {
     }
 
     /// About how many unflushed bytes will soon be garbage.
+    #[inline]
     pub fn churned_bytes(&self) -> u64 {
         self.active.churned_bytes()
     }

@@ -114,6 +114,7 @@ impl Store {
         &*self.disk
     }
 
+    #[inline]
     pub(super) fn failure(&self) -> Option<&StoreError> {
         self.failure.get()
     }

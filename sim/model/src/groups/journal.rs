@@ -14,7 +14,6 @@ use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Abort, Outcome, Record, Settlement};
 use plimsoll_engine::engine::{Answer, Page};
 use plimsoll_engine::executor::{SerialExecutor, SnapshotError};
-use plimsoll_engine::internal::groups::map_at;
 use plimsoll_protocol::{Batch, Query, ReadMode, Reply};
 use plimsoll_store::MemoryVersions;
 
@@ -175,7 +174,7 @@ impl Journal {
     pub(super) fn judge(&mut self, layout: &Arc<Layout>, registry: Arc<Registry>) -> Checked {
         let mut serial = SerialExecutor::new(registry, MemoryVersions::default());
         for (at, handed) in std::mem::take(&mut self.records) {
-            self.judge_record(at, handed, map_at(layout, at.hlc), &mut serial)?;
+            self.judge_record(at, handed, layout.at(at.hlc).map(), &mut serial)?;
         }
         let refused: BTreeSet<_> = self.effects.keys().filter(|id| self.ids[id].1 == 0).collect();
         if !refused.is_empty() {

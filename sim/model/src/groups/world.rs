@@ -11,7 +11,6 @@ use plimsoll_core::thunk::{Registry, Thunk};
 use plimsoll_core::transaction::Transaction;
 use plimsoll_engine::engine::{Answer, Call, Done, Effect, Input, Question, Report, Task, Work, Write};
 use plimsoll_engine::executor::Checkpoint;
-use plimsoll_engine::internal::groups::after_decree;
 use plimsoll_protocol::host::News;
 use plimsoll_protocol::message::Message;
 use plimsoll_protocol::node::Node;
@@ -491,7 +490,7 @@ impl World {
                 if let Write::Entries { entries, .. } = &write {
                     for entry in entries {
                         if let LogEntry::Decree(decree) = entry {
-                            self.decreed = after_decree(&self.decreed, decree);
+                            self.decreed = self.decreed.after(decree.seating());
                         }
                     }
                 }

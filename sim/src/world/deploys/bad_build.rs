@@ -3,8 +3,6 @@
 
 use std::rc::Rc;
 
-use plimsoll_engine::internal::builds::build_of;
-
 use super::{Manner, Operator};
 use crate::port::Clients;
 use crate::world::host::Host;
@@ -42,7 +40,7 @@ impl<C: Clients> World<C> {
             Some(BadBuild::Awaited) if !self.has_finished_deploy(time_us, operator) => return false,
             Some(BadBuild::Awaited) => {
                 let (poison, release) = (&self.outside.poison_call, &operator.releases[operator.target]);
-                let builds = (0..self.outside.topology.node_count()).flat_map(|node| build_of(release.build_for(node)));
+                let builds = (0..self.outside.topology.node_count()).flat_map(|node| release.build_for(node).build());
                 poison
                     .as_ref()
                     .expect("it was made")
@@ -76,7 +74,7 @@ impl<C: Clients> World<C> {
     fn has_finished_deploy(&self, time_us: u64, operator: &Operator) -> bool {
         let release = &operator.releases[operator.target];
         let has_it =
-            |host: &Host| host.installed_build() == build_of(release.build_for(host.place())) && !host.has_new_code();
+            |host: &Host| host.installed_build() == release.build_for(host.place()).build() && !host.has_new_code();
         self.phase == Phase::Load
             && operator.target != operator.previous
             && self.members().all(|host| has_it(host) && host.is_ready(time_us))

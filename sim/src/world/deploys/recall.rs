@@ -6,7 +6,8 @@ use std::sync::Arc;
 use plimsoll::id::GroupId;
 use plimsoll::thunk::Registry;
 use plimsoll::time::Timestamp;
-use plimsoll_engine::internal::builds::{self, Build};
+use plimsoll_core::record::trusts;
+use plimsoll_core::thunk::build::Build;
 use plimsoll_protocol::node::Standing;
 
 use super::{Operator, PATIENCE_US};
@@ -36,7 +37,7 @@ impl<C: Clients> World<C> {
         standings: &[(usize, Standing)],
     ) -> bool {
         let blocked = standings.iter().filter_map(|(node, standing)| match standing {
-            Standing::Blocked(stop) => Some((stop.at, *node, builds::awaited(stop)?)),
+            Standing::Blocked(stop) => Some((stop.at, *node, stop.awaited_build()?)),
             _ => None,
         });
         let Some((record, first, build)) = blocked.min() else {
@@ -73,7 +74,7 @@ impl<C: Clients> World<C> {
         let nodes = [blocked].into_iter().chain(0..self.outside.topology.node_count());
         let (node, registry) = nodes
             .flat_map(|node| operator.releases.iter().map(move |one| (node, one.build_for(node))))
-            .find(|(_, registry)| builds::build_of(registry) == Some(build))?;
+            .find(|(_, registry)| registry.build() == Some(build))?;
         let is_given_up = self.is_given_up(&self.hosts[node]);
         Some((if is_given_up { blocked } else { node }, Arc::clone(registry)))
     }
@@ -89,7 +90,7 @@ impl<C: Clients> World<C> {
         };
         self.hosts[..self.outside.topology.node_count()].iter().any(|host| {
             let is_away = !host.is_up(time_us) || !members.contains(&host.place()) || silent.contains(&host.id());
-            builds::trusts(record, host.id()) && (is_away || host.is_in_doubt(at))
+            trusts(record, host.id()) && (is_away || host.is_in_doubt(at))
         })
     }
 }

@@ -6,12 +6,14 @@ use plimsoll::id::TransactionId;
 use plimsoll::thunk::Thunk;
 use plimsoll::time::Timestamp;
 use plimsoll_core::groups::Route;
+use plimsoll_core::groups::steering::first_partition;
 use plimsoll_core::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_engine::client;
 use plimsoll_engine::client::failover::Miss;
+use plimsoll_engine::client::paging::{PageRequest, Paged, PartialRead};
+use plimsoll_engine::client::quorum_read::testified_mode;
 use plimsoll_engine::engine::{Answer, Call, Done, Input, LocalReader, Page, Question, Relayed};
-use plimsoll_engine::internal::client::{PageRequest, Paged, PartialRead, testified_mode};
-use plimsoll_engine::internal::groups::first_partition;
+use plimsoll_protocol::node::witness::Testimony;
 use plimsoll_protocol::{ChangeError, Query, Refusal, Reply};
 use plimsoll_workload::trial::Thread;
 
@@ -23,7 +25,6 @@ use super::super::outside::Outside;
 use super::{Host, Running};
 use crate::calibration::Effort;
 use crate::port::{ClientRequest, ClientResponse, RequestBody, ResponseBody};
-use plimsoll_engine::internal::reads::{Testimony, testimony};
 
 /// On a machine without calibration, the calls of handles that arrive within so long are one batch.
 const READ_EVERY_US: u64 = 100;
@@ -269,7 +270,7 @@ impl Host {
     /// What it would testify if its clock were no help.
     pub(in crate::world) fn testimony(&self, outside: &Outside) -> Option<Testimony> {
         self.is_of_cluster(outside).then_some(())?;
-        testimony(&LocalReader::beside(&self.running.as_ref()?.stores.worker))
+        LocalReader::beside(&self.running.as_ref()?.stores.worker).testimony()
     }
 
     /// Steps the engine with the calls of handles that have arrived. Returns whether there were any.

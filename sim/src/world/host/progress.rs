@@ -4,9 +4,8 @@ use plimsoll::id::GroupId;
 use plimsoll::key::Key;
 use plimsoll::time::Timestamp;
 use plimsoll_core::groups::Route;
+use plimsoll_core::thunk::build::Build;
 use plimsoll_engine::engine::Engine;
-use plimsoll_engine::internal::builds::{self, Build};
-use plimsoll_engine::internal::groups::map_at;
 use plimsoll_protocol::node::Standing;
 
 use super::Host;
@@ -30,11 +29,11 @@ impl Host {
 
     /// The build with which its node starts next.
     pub(in crate::world) fn installed_build(&self) -> Option<Build> {
-        builds::build_of(&self.storage.registry())
+        self.storage.registry().build()
     }
 
     pub(in crate::world) fn lead_us(&self) -> u64 {
-        let lead = self.engine().next().map(|engine| builds::standing_lead(engine.node()));
+        let lead = self.engine().next().map(|engine| engine.node().standing_lead());
         lead.unwrap_or_default().as_micros() as u64
     }
 
@@ -45,7 +44,7 @@ impl Host {
     /// Whether its node may have run a record of which its journal has no result.
     pub(in crate::world) fn is_in_doubt(&self, record: Timestamp) -> bool {
         let running = self.running.as_ref();
-        running.is_some_and(|running| builds::is_in_doubt(&running.stores.worker, record))
+        running.is_some_and(|running| running.stores.worker.is_in_doubt(record))
     }
 
     /// The groups that a submission involves. There are none if this node does not know its thunk.
@@ -59,7 +58,7 @@ impl Host {
     /// The keys of users that may be written by the records which its worker has yet to apply.
     pub(in crate::world) fn keys_being_written(&self) -> Vec<Key> {
         let nodes = self.engine().flat_map(Engine::nodes);
-        let records = nodes.flat_map(|(_, node)| builds::handed_out(node));
+        let records = nodes.flat_map(|(_, node)| node.handed_out());
         let keys = records.flat_map(|(_, record)| &record.footprint.writes);
         keys.filter(|key| !key.is_system()).cloned().collect()
     }
@@ -68,11 +67,11 @@ impl Host {
     pub(in crate::world) fn partners_of(&self, groups: &[GroupId]) -> impl Iterator<Item = GroupId> {
         let nodes = self.engine().flat_map(Engine::nodes);
         let nodes = nodes.filter(|(group, _)| *group != GroupId::ROOT && groups.contains(group));
-        let records = nodes.flat_map(|(_, node)| builds::handed_out(node));
+        let records = nodes.flat_map(|(_, node)| node.handed_out());
         let routes = records.filter_map(|(at, record)| {
             Some(Route::of(
                 record,
-                map_at(self.engine().next()?.host()?.layout(), at.hlc),
+                self.engine().next()?.host()?.layout().at(at.hlc).map(),
             ))
         });
         routes.flat_map(|route| route.participants.iter())

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use plimsoll::time::Hlc;
-use plimsoll_engine::internal::builds::has_decreed_since;
-use plimsoll_engine::internal::rebuild::Source;
-use plimsoll_engine::internal::salvage;
 use plimsoll_engine::replica::Identity;
+use plimsoll_engine::replica::rebuild::Source;
+use plimsoll_engine::replica::salvage::salvage;
 use plimsoll_protocol::LogEntry;
 use plimsoll_store::disk::{Crash, Disk};
 
@@ -43,7 +42,7 @@ impl Host {
 
     /// Whether its node knows a decree that has skipped or voided records since this time.
     pub(in crate::world) fn knows_decree_on_records(&self, since: Hlc) -> bool {
-        self.engine().any(|engine| has_decreed_since(engine.node(), since))
+        self.engine().any(|engine| engine.node().has_decreed_since(since))
     }
 
     /// Gives a first member the versions of a rebuild, before its first step.

@@ -5,7 +5,7 @@ use plimsoll::id::GroupId;
 use plimsoll::key::{Key, KeyRange};
 use plimsoll::time::Hlc;
 use plimsoll_core::transaction::{Abort, Outcome, Settlement, Versioned};
-use plimsoll_engine::engine::{Engine, Report};
+use plimsoll_engine::engine::{Engine, Report, Rollout};
 use plimsoll_engine::replica::{DiskState, ReplicaState};
 use plimsoll_protocol::host::News;
 use plimsoll_protocol::node::Counters;
@@ -18,7 +18,6 @@ use super::super::event::content_of;
 use super::super::outcome::Rule;
 use super::super::outside::Outside;
 use super::Host;
-use plimsoll_engine::internal::builds::Rollout;
 
 /// What one replica has evaluated. While no node runs, some of it may be lost.
 #[derive(Clone, Default)]

@@ -10,6 +10,7 @@ use plimsoll_engine::replica::ReplicaState;
 use plimsoll_protocol::{LogEntry, SyncMark};
 use plimsoll_store::StoreError;
 use plimsoll_store::versions::Flush;
+use plimsoll_store::versions::healing::BlockExtent;
 
 use super::super::event::Event;
 use super::super::faults::FaultCounts;
@@ -20,7 +21,6 @@ use super::faults::RESTART_US;
 use super::log::{has_vote, records, weigh};
 use super::{Host, Running};
 use crate::scenario::DiskFault;
-use plimsoll_engine::internal::healing::{self, BlockExtent};
 
 /// How long to wait before a full disk is tried again, in microseconds.
 const FULL_PAUSE_US: u64 = 50_000;
@@ -212,7 +212,9 @@ impl Host {
     /// The blocks of each replica that runs here.
     pub(in crate::world) fn blocks(&self) -> Vec<(GroupId, Vec<BlockExtent>)> {
         let states = self.running.iter().flat_map(|running| running.stores.worker.states());
-        states.map(|(group, state)| (group, healing::blocks(&state))).collect()
+        states
+            .map(|(group, state)| (group, state.versions().extents()))
+            .collect()
     }
 
     /// Whether the node runs with sound files. If it does not know of their damage, it scrubs them.
@@ -220,13 +222,13 @@ impl Host {
         let Some(gate) = self.running.as_ref().map(|running| &running.gate) else {
             return false;
         };
-        let status = healing::status(gate);
+        let status = gate.healing_status();
         if status.is_scrubbing || status.damaged > 0 {
             return false;
         }
         let is_sound = self.storage.is_sound();
         if !is_sound {
-            healing::scrub(gate);
+            gate.request_scrub();
         }
         is_sound
     }

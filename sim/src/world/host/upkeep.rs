@@ -6,10 +6,11 @@ use plimsoll::id::TransactionId;
 use plimsoll::key::Value;
 use plimsoll::thunk::Registry;
 use plimsoll::transaction::{Abort, Outcome, ThunkId};
+use plimsoll_core::table::own::OwnTable;
+use plimsoll_core::thunk::administer::Administer;
 use plimsoll_engine::client;
+use plimsoll_engine::client::tables::{Chore, Upkeep};
 use plimsoll_engine::engine::{Answer, Call, Input, Page};
-use plimsoll_engine::internal::client::{Chore, Upkeep};
-use plimsoll_engine::internal::{Administer, OwnTable};
 
 use super::super::caller::Caller;
 use super::super::event::content_of;

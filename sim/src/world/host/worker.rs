@@ -14,7 +14,7 @@ use plimsoll::key::Key;
 use plimsoll_core::groups::Layout;
 use plimsoll_core::handoff::Batch;
 use plimsoll_engine::engine::{self, Answer, Done, Input, Question, Report, Work};
-use plimsoll_engine::internal::groups::{remembered_of, start_values_in};
+use plimsoll_invariants::placement::{remembered_of, start_values_in};
 use plimsoll_protocol as protocol;
 use plimsoll_protocol::host::News;
 
@@ -233,7 +233,7 @@ impl Host {
         let (stores, done) = (&mut running.stores, &mut running.desk.done);
         // Replicas choose differently, so their digests compare the shortcuts with the general code.
         let is_general = content_of(&(self.place as u64, time_us)).is_multiple_of(4);
-        let general = is_general.then(plimsoll_engine::internal::without_shortcuts);
+        let general = is_general.then(plimsoll_core::codec::without_shortcuts);
         let worked = match task {
             Task::Work(work) => stores.worker.run(work, done),
             Task::Question(question) => stores.reader.run(question, done),
@@ -270,9 +270,7 @@ impl Host {
                 let report = outside.distorted(self.place, report);
                 self.note_evaluated(&report, outside);
                 if let Some((call, running)) = outside.poison_call.as_ref().zip(self.running.as_ref()) {
-                    call.note_skips(|record| {
-                        plimsoll_engine::internal::builds::is_skipped(running.engine.node(), record)
-                    });
+                    call.note_skips(|record| running.engine.node().knows_skip_of(record));
                 }
                 let cost_ns = match &report {
                     Report::News { news, .. } => match &news[..] {

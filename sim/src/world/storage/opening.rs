@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use plimsoll_core::groups::{GroupId, GroupSet};
-use plimsoll_engine::engine::{LogWriter, Reader, Shape, Worker};
+use plimsoll_engine::engine::{LogWriter, Opening, Reader, Shape, Worker, enable_healing};
+use plimsoll_engine::replica::inspection::{Depth, Inspection};
+use plimsoll_engine::replica::repair::repair_versions;
 use plimsoll_engine::replica::{DiskState, Identity, Repair, Seed};
 use plimsoll_protocol::config::Membership;
 use plimsoll_protocol::{LogEntry, Recovered};
@@ -13,8 +15,6 @@ use plimsoll_store::disk;
 use plimsoll_store::patient::patient;
 
 use plimsoll::time::Hlc;
-use plimsoll_engine::internal::healing::{self, Opening};
-use plimsoll_engine::internal::{Depth, Inspection, repair_versions};
 
 use super::super::afterlife::copy_versions;
 use super::super::journal::Results;
@@ -103,7 +103,7 @@ impl Storage {
         );
         notes.complete(&mut recovered);
         let root = states.remove(&GroupId::ROOT).expect("it was opened first");
-        let mut worker = healing::enable(Worker::noting(self.node, root, POLICY, notes), &log);
+        let mut worker = enable_healing(Worker::noting(self.node, root, POLICY, notes), &log);
         if let Some(layout) = self.layout.clone() {
             let grouped = worker.with_groups(&layout, states);
             let moving = grouped.and_then(|worker| worker.moving(Box::new(Sections(disk, STATE))));

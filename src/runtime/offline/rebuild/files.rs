@@ -37,7 +37,7 @@ pub(super) fn versions_in(folder: &Path, group: GroupId) -> PathBuf {
 
 /// Checks that a folder is missing, or as good as empty.
 pub(super) fn check_empty(folder: &Path) -> Result<(), OpenError> {
-    match plimsoll_engine::internal::is_empty_directory(folder).is_ok_and(|is_empty| !is_empty) {
+    match plimsoll_store::disk::stray::is_empty_directory(folder).is_ok_and(|is_empty| !is_empty) {
         true => Err(OpenError::NotRebuilt {
             folder: folder.to_owned(),
             reason: "it is not empty; rebuild into a new directory".to_owned(),

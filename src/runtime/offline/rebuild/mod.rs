@@ -14,8 +14,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, thread};
 
-use plimsoll_engine::internal::rebuild::{Executable, Gathered, Sources, Stage, check_divisible, gather, gather_by};
-
 use super::first_format;
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::setup::failure::OpenError;
@@ -29,6 +27,7 @@ use plimsoll_core::id::{GroupId, NodeId, TransactionId};
 use plimsoll_core::key::Key;
 use plimsoll_core::thunk::Registry;
 use plimsoll_core::time::Hlc;
+use plimsoll_engine::replica::rebuild::{Executable, Gathered, Sources, Stage, check_divisible, gather, gather_by};
 use plimsoll_engine::replica::{DiskState, Genesis, Seed, StateOptions, save_layout};
 use regrouping::{Asked, Regrouping, copies_on_first_disk};
 use source::Directories;

@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use plimsoll_engine::internal::groups::{implied_rules, save_groups};
-use plimsoll_engine::internal::rebuild::{Division, Gathered, RebuildError, Sources, Stage, divide};
-
 use super::files::versions_in;
 use crate::runtime::setup::folders::folder_when_free;
 use crate::runtime::setup::group_folders::inode;
+use plimsoll_core::groups::implied::implied_rules;
 use plimsoll_core::groups::{GroupMap, GroupsError, Layout, Rule};
 use plimsoll_core::id::GroupId;
 use plimsoll_core::thunk::Registry;
 use plimsoll_core::time::Hlc;
 use plimsoll_engine::replica::Partition;
+use plimsoll_engine::replica::partition::save_groups;
+use plimsoll_engine::replica::rebuild::{Division, Gathered, RebuildError, Sources, Stage, divide};
 use plimsoll_store::disk::Disk;
 
 /// What a program has said of the new groups.

@@ -6,9 +6,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use plimsoll_engine::internal::rebuild::{RebuildError, Source, Sources, Workspace};
-use plimsoll_engine::internal::salvage;
-
 use super::super::first_format;
 use super::files::{copy_versions, store_failed, versions_in};
 use crate::runtime::setup::failure::OpenError;
@@ -16,6 +13,8 @@ use crate::runtime::setup::folders::{folder_when_free, has_replica};
 use crate::runtime::setup::inspection::check_knows_groups;
 use crate::runtime::setup::storage::{embedding, replicas_in};
 use plimsoll_core::id::{ClusterId, GroupId};
+use plimsoll_engine::replica::rebuild::{RebuildError, Source, Sources, Workspace};
+use plimsoll_engine::replica::salvage::salvage;
 use plimsoll_engine::replica::{Genesis, Identity, Partition, load_layout};
 use plimsoll_store::StoreError;
 use plimsoll_store::disk::Disk;

@@ -3,16 +3,16 @@
 
 use std::sync::Arc;
 
-use plimsoll_engine::internal::client::testified_mode;
-use plimsoll_engine::internal::reads::{Testimony, answer_testified, omit_entries};
-
 use super::{Arrival, Session, encoded};
 use crate::net::{Duty, Later};
 use crate::runtime::mail::calls::Testifying;
 use crate::runtime::remote::allowed::check;
 use crate::runtime::remote::wire::{Answered, Request, Response, decode};
 use plimsoll_core::key::Value;
+use plimsoll_core::table::walk::omit_entries;
+use plimsoll_engine::client::quorum_read::testified_mode;
 use plimsoll_engine::engine::Answer;
+use plimsoll_protocol::node::witness::Testimony;
 
 /// How the result of such a read differs from that of any other.
 #[derive(Clone, Copy)]
@@ -83,6 +83,9 @@ impl Session {
             return None;
         };
         self.served.started.get()?;
-        answer_testified(self.calls.reader().get()?, *mode, query, &self.client.share)
+        self.calls
+            .reader()
+            .get()?
+            .answer_testified(*mode, query, &self.client.share)
     }
 }

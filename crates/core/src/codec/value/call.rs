@@ -28,7 +28,7 @@ pub fn by_name(value: &dyn AnyRow) -> Option<Value> {
     Annexed::of(named.as_bytes()).is_some().then_some(named)
 }
 
-/// Encodes arguments or an output by position, or [like a row](like_row) if they could not be read
+/// Encodes arguments or an output by position, or like a row if they could not be read
 /// back that way.
 pub fn encode(value: &dyn AnyRow, limit: usize) -> Result<Value, EncodeError> {
     encode_value_within(value, limit).or_else(|error| like_row(value, limit, error))

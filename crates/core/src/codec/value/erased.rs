@@ -40,7 +40,7 @@ impl<T: Serialize + DeserializeOwned> AnyValue for T {
 pub trait AnyRow: AnyValue {
     /// Reads another value of this type, and shows it to `then`.
     fn read_named(&self, reader: &mut NamedReader<'_>, then: &mut dyn FnMut(&dyn AnyValue)) -> Result<(), Fault>;
-    /// The [outline](Outline::hash) of the type.
+    /// The outline of the type.
     fn outline(&self) -> u64;
 }
 

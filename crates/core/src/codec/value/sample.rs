@@ -42,7 +42,7 @@ pub(crate) struct Outline {
     pub(crate) is_opaque: bool,
 }
 
-/// The [hash](Outline::hash) of the outline of `T`.
+/// The hash of the outline of `T`.
 pub fn outline_of<T: DeserializeOwned>() -> u64 {
     explore(&mut |sampler| T::deserialize(sampler).map(drop)).hash
 }

@@ -24,9 +24,9 @@ pub struct DeleteRange {
     pub range: KeyRange,
 }
 
+#[doc(hidden)]
 impl DeleteRange {
     /// The key that holds the last ranges that were deleted.
-    #[doc(hidden)]
     pub fn key() -> Key {
         Key::new([&SYSTEM_PREFIX[..], b"deleted"].concat())
     }
@@ -48,7 +48,6 @@ impl Thunk for DeleteRange {
 }
 
 /// Like [`DeleteRange`], for several ranges at one timestamp. These may have keys of the catalog.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteRanges {
     /// The keys to remove.
@@ -114,7 +113,6 @@ impl Thunk for Collect {
 
 /// Marks a database into which a backup is restored. It treats ids that were made before as
 /// expired, because the backup does not say which of them took effect. Only the first mark counts.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restoring {
     /// When the restore began, in milliseconds since the Unix epoch.
@@ -173,6 +171,7 @@ impl Order {
     }
 
     /// Whether orders are written to `key`. Each group that runs the thunk obeys them.
+    #[inline]
     pub fn is_under(key: &Key) -> bool {
         matches!(
             key.as_bytes().strip_prefix(&SYSTEM_PREFIX),

@@ -1,9 +1,9 @@
 //! The last stage of a staged transaction at level 2: a thunk, with guards over what the earlier
 //! stages saw.
 //!
-//! The guards are checked at the transaction's timestamp. If anything has changed of what the stages
-//! saw, the transaction is [stale](Abort::Stale) on every replica. Later levels keep the guards in
-//! the wrapper. Tests: `tests/staged/model.rs`, `tests/open/old_records.rs`.
+//! The guards are checked at the transaction's timestamp. If anything has changed of what the
+//! stages saw, the transaction is [stale](Abort::Stale) on every replica. Later levels keep the
+//! guards in the wrapper. Tests: `tests/staged/model.rs`, `tests/open/old_records.rs`.
 
 use serde::{Deserialize, Serialize};
 

@@ -73,6 +73,7 @@ impl<T: Thunk> Arguments for ArgumentsOf<T> {
     }
 }
 
+#[doc(hidden)]
 impl Registry {
     fn arguments(&self, thunk: &ThunkId) -> Option<&dyn Arguments> {
         self.find(thunk).or_else(|| self.queries.get(thunk))?.arguments()

@@ -24,6 +24,7 @@ pub(crate) enum Destination {
     Touched(Key),
 }
 
+#[doc(hidden)]
 impl Registry {
     /// The hashes of the partitions that a thunk names.
     pub fn partitions(&self, (thunk, arguments): (&ThunkId, &Value)) -> Vec<u64> {

@@ -7,6 +7,7 @@ use super::Registry;
 use crate::record::Submitted;
 use crate::transaction::{ThunkId, Transaction};
 
+#[doc(hidden)]
 impl Registry {
     #[inline]
     pub fn is_internal(&self, thunk: &ThunkId) -> bool {

@@ -44,6 +44,7 @@ impl Deref for Function {
     }
 }
 
+#[doc(hidden)]
 impl Registry {
     /// Gives the program's functions new meters, which later clones of this registry share.
     pub fn measure_by(&mut self, clock: Clock) {
@@ -69,6 +70,13 @@ impl Registry {
     pub fn count_adopted(&self, thunk: &ThunkId, effects: &Effects) {
         if let Some(meter) = self.find(thunk).and_then(|function| function.meter.as_ref()) {
             meter.count(effects.abort(), effects.cost);
+        }
+    }
+
+    /// Notes that subscriptions to a query have begun or ended.
+    pub fn add_subscribers(&self, query: &ThunkId, change: i64) {
+        if let Some((Some(meter), _)) = self.query_meters(query) {
+            meter.add_subscribers(change);
         }
     }
 }

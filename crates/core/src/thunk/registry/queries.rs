@@ -43,6 +43,7 @@ impl Registry {
         self.queries.keys().map(|id| &*id.name)
     }
 
+    #[doc(hidden)]
     pub fn is_query(&self, id: &ThunkId) -> bool {
         self.queries.contains_key(id)
     }

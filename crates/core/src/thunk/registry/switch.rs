@@ -15,6 +15,7 @@ use crate::thunk::view::View;
 use crate::time::Timestamp;
 use crate::transaction::{Abort, Footprint, Transaction};
 
+#[doc(hidden)]
 impl Registry {
     /// Makes this the registry of one build of `program`. Thunks that come later do not change it.
     pub fn set_build(&mut self, program: u64) {

@@ -22,6 +22,7 @@ pub(crate) trait Maintenance: Any + Send + Sync {
     fn switch(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort>;
 }
 
+#[doc(hidden)]
 impl Registry {
     pub(crate) fn add_table(&mut self, table: Arc<dyn Maintenance>) -> Result<&mut Self, RegistryError> {
         if self.tables.iter().any(|known| known.table() == table.table()) || self.index_owner(table.table()).is_some() {
@@ -60,7 +61,6 @@ impl Registry {
     }
 
     /// The table whose indexes a built-in thunk would bypass, if it writes to such a table.
-    #[doc(hidden)]
     pub fn bypassed_by(&self, footprint: impl FnOnce() -> Footprint) -> Option<&'static str> {
         let writes = (!self.tables.is_empty()).then(footprint)?.writes;
         let mut tables = self.tables.iter();

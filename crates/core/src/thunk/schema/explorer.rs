@@ -29,7 +29,7 @@ pub struct Explorer {
 
 impl Explorer {
     /// An explorer for which a UUID is [`Type::Uuid`] in all forms.
-    pub fn telling_uuids() -> Self {
+    pub(crate) fn telling_uuids() -> Self {
         let mut explorer = Self::default();
         explorer.probe.tells_uuids = true;
         explorer

@@ -110,7 +110,7 @@ impl Type {
     }
 
     /// Makes each name refer to the definition that `indexes` has for it.
-    pub fn renumber(&mut self, indexes: &[usize]) {
+    pub(crate) fn renumber(&mut self, indexes: &[usize]) {
         self.visit(&mut |part| {
             if let Self::Named(index) = part {
                 *index = indexes[*index];

@@ -142,13 +142,11 @@ impl Mailbox {
     }
 
     /// Lets the stages choose another id than they were started with, before they submit anything.
-    #[doc(hidden)]
     pub fn free_id(&self) {
         self.lock().id = IdChoice::Free;
     }
 
     /// The id that they have chosen.
-    #[doc(hidden)]
     pub fn id(&self) -> Option<TransactionId> {
         match self.lock().id {
             IdChoice::Chosen(id) => Some(id),

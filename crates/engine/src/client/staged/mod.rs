@@ -2,13 +2,13 @@
 //!
 //! This is the client's side of `docs/internals/protocol.md#staged-transactions`. The stages are an
 //! async closure. It reads through a [`Stage`], always from one snapshot, and ends in a thunk or in
-//! a refusal. That end is submitted with [guards](plimsoll_core::thunk::Guards) over everything that the
-//! closure read.
+//! a refusal. That end is submitted with [guards](plimsoll_core::thunk::Guards) over everything
+//! that the closure read.
 //!
 //! If any of it has changed by the transaction's own timestamp, the closure is run again on a newer
-//! snapshot. After a few such runs the client first [reserves](plimsoll_core::thunk::Reserve) what was
-//! read, so that the transaction gets its turn. [`start`] does all of this without I/O. It returns
-//! a future, and a [`Mailbox`] from which a driver takes the reads and submissions. Tests:
+//! snapshot. After a few such runs the client first [reserves](plimsoll_core::thunk::Reserve) what
+//! was read, so that the transaction gets its turn. [`start`] does all of this without I/O. It
+//! returns a future, and a [`Mailbox`] from which a driver takes the reads and submissions. Tests:
 //! `tests/staged/`, and the workload `cycle` of the simulator.
 
 mod groups;

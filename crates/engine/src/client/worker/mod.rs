@@ -1,7 +1,8 @@
 //! The decisions of a worker for actions: what it leases, renews and reports, and when it ends.
 //!
 //! The runtime and the simulator carry out its [`Task`]s, and tell it their results. Nothing here
-//! is needed for a result to be committed once, which the [steps](plimsoll_core::action::steps) ensure.
+//! is needed for a result to be committed once, which the [steps](plimsoll_core::action::steps)
+//! ensure.
 //!
 //! A slot is used from the request for a lease until the action's function has returned. So in a
 //! backlog each slot waits for one commit between two attempts, while reads and reports overlap.

@@ -7,10 +7,10 @@
 
 use std::time::Duration;
 
-use super::HOMES_BY_ID;
 use crate::engine::context::Context;
 use crate::engine::messages::Effect;
 use crate::engine::peer::PeerMessage;
+use crate::legacy::origin::HOMES_BY_ID;
 use plimsoll_core::id::{NodeId, TransactionId};
 use plimsoll_core::limits::ID_AHEAD_MAX;
 use plimsoll_core::time::{Monotonic, Now};

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use super::ledger::{AnswerLedger, HeldBytes};
 use super::share::{ClientShare, Company, Entry, Intent};
+use crate::engine::HealingStatus;
 use crate::engine::status::queues::Queue;
 use crate::engine::status::refusals::{RefusalCounter, Refusals};
 use plimsoll_core::limits::TURN;
@@ -210,7 +211,6 @@ impl Gate {
     }
 
     /// The transactions that are not answered yet.
-    #[doc(hidden)]
     pub fn transactions(&self) -> Queue {
         Queue::new(self.submitted.load(Ordering::Relaxed), self.submitted_max)
     }
@@ -254,12 +254,25 @@ impl Gate {
         // Every change is complete in one step, even if a thread panics.
         self.present.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    /// What the engine behind this gate shows of its healing.
+    pub fn healing_status(&self) -> HealingStatus {
+        let shown = self.healing.lock().unwrap_or_else(PoisonError::into_inner);
+        HealingStatus {
+            is_scrubbing: shown.is_scrubbing || self.wants_scrub.load(Ordering::Acquire),
+            ..shown.clone()
+        }
+    }
+
+    /// Has the engine begin a scrub at its next step.
+    pub fn request_scrub(&self) {
+        self.wants_scrub.store(true, Ordering::Release);
+    }
 }
 
 impl Ticket {
     /// Notes the end of the transaction: the price of its evaluation, whether it has committed, and
     /// the bytes of its output if these are many. Returns what holds these bytes.
-    #[doc(hidden)]
     pub fn end(&mut self, (price, is_committed): (u64, bool), output_bytes: usize, now: Monotonic) -> HeldBytes {
         let client = self.client.take();
         if let Some((share, entry)) = &client {

@@ -10,8 +10,10 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use crate::engine::Caller;
 use crate::engine::call::{Answer, Page};
 use crate::engine::quota::share::ClientShare;
+use crate::engine::state::dry_run::is_active;
 use crate::engine::state::pipeline::{DiskJob, Pipeline};
 use crate::engine::state::published::Published;
 use crate::engine::state::shared::Shared;
@@ -21,9 +23,13 @@ use crate::executor::{Lease, Pager, SnapshotError};
 use crate::replica::ReplicaState;
 use plimsoll_core::limits::{PAGE_BYTES_MAX, QUERY_PARTS_MAX};
 use plimsoll_core::query::{Query, ReadMode};
-use plimsoll_core::thunk::View;
+use plimsoll_core::thunk::meter::Meter;
+use plimsoll_core::thunk::query::{Queried, query_id};
 use plimsoll_core::thunk::unwind::catch;
+use plimsoll_core::thunk::{QueryFn, Registry, View};
 use plimsoll_core::time::Hlc;
+use plimsoll_core::transaction::Abort;
+use plimsoll_protocol::node::check_size;
 use plimsoll_protocol::node::witness::Testimony;
 use plimsoll_store::hurry::{Load, after_loading, as_guest, from_memory_or_load, hurried};
 
@@ -174,11 +180,11 @@ impl LocalReader {
         }
     }
 
-    pub(crate) fn note_strict_read(&self, lasted: Duration) {
+    pub fn note_strict_read(&self, lasted: Duration) {
         self.published.strict_reads().note(lasted);
     }
 
-    pub(crate) fn testimony(&self) -> Option<Testimony> {
+    pub fn testimony(&self) -> Option<Testimony> {
         self.published.bound().and(self.published.notice().testimony)
     }
 
@@ -208,6 +214,44 @@ impl LocalReader {
             None => Some(Err(SnapshotError::Failed)),
         }
     }
+
+    /// What the reader's thread would answer, if that takes neither long nor the disk.
+    pub fn answer_at_once(&self, at: Hlc, query: &Query, caller: &impl Caller) -> Option<Answer> {
+        self.answer(ReadMode::At(at), query, caller.share())
+    }
+
+    /// The same for an attempt at a quorum read, which the engine has not seen. Counts it as
+    /// strict.
+    pub fn answer_testified(&self, mode: ReadMode, query: &Query, share: &Arc<ClientShare>) -> Option<Answer> {
+        check_size(query).ok()?;
+        let answer = self.answer(mode, query, Some(share))?;
+        self.note_strict_read(Duration::ZERO);
+        Some(answer)
+    }
+
+    /// Runs a query function on this thread. Returns `None` if this replica cannot, and
+    /// `Some(None)` if it takes too long for that, is likely to wait for the disk, or is not
+    /// registered.
+    pub fn run_query<Q: QueryFn>(
+        &self,
+        (mode, registry): (ReadMode, &Registry),
+        query: &Q,
+    ) -> Option<Option<Queried<Q::Output>>> {
+        let id = query_id(Q::NAME);
+        let Some((meter, coldness)) = registry.query_meters(&id).filter(|(_, coldness)| !coldness.is_cold()) else {
+            return Some(None);
+        };
+        let (run, cost) = self.run(mode, |at, view| {
+            let _timer = meter.and_then(Meter::start);
+            let run = || Queried::run((&id, None), (at, view), LOCAL_COST_MAX, |db| query.run(db));
+            coldness.observe(|| is_active(registry, view, None).then(run))
+        })?;
+        if matches!(run.result, Err(Abort::TooCostly { .. })) {
+            return Some(None);
+        }
+        meter.inspect(|meter| meter.count(run.result.as_ref().err(), cost));
+        Some(Some(run))
+    }
 }
 
 impl fmt::Debug for LocalReader {
@@ -215,3 +259,6 @@ impl fmt::Debug for LocalReader {
         f.debug_tuple("LocalReader").field(&self.published).finish()
     }
 }
+
+/// A query that costs more, which takes about a millisecond, does not run on its caller's thread.
+const LOCAL_COST_MAX: u64 = 1 << 20;

@@ -5,6 +5,7 @@
 
 mod catch_up;
 pub(crate) mod healing;
+pub(super) mod opening;
 mod retention;
 mod scrubbing;
 

@@ -23,13 +23,13 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::{Arc, PoisonError};
 
-use super::legacy::HOMES_BY_ID;
 use super::messages::{Done, Prices, Question, Report, Task, Work};
 use super::policy::Policy;
 use super::quota::budget::Budget;
 use super::state::findings::{Applied, Findings};
 use super::state::pipeline::{Next, Pipeline};
 use super::state::shared::Shared;
+use crate::legacy::origin::HOMES_BY_ID;
 use crate::replica::{DiskState, Notes, ReplicaState};
 use helper::Helper;
 use plimsoll_core::groups::GroupSet;
@@ -403,6 +403,12 @@ impl<S: ReplicaState> Worker<S> {
     /// Whether that has happened. Then drop the worker, with the results of its last step.
     pub fn has_ended(&self) -> bool {
         self.shared.pipeline().notes().has_ended()
+    }
+
+    /// Whether this node may have run a record although its journal has no result of it, as after a
+    /// power cut.
+    pub fn is_in_doubt(&self, record: Timestamp) -> bool {
+        self.pipeline().notes().doubtful_upto() >= record.hlc
     }
 }
 

@@ -19,7 +19,6 @@ use plimsoll_protocol::host::News;
 use plimsoll_store::StoreError;
 
 /// Where a shell keeps the states of the groups that come and go.
-#[doc(hidden)]
 pub trait GroupStores<S>: fmt::Debug + Send {
     /// Makes an empty state for a group that has none.
     ///
@@ -87,7 +86,6 @@ impl<S: ReplicaState> Worker<S> {
     /// # Errors
     ///
     /// The medium fails.
-    #[doc(hidden)]
     pub fn moving(self, stores: Box<dyn GroupStores<S>>) -> Result<Self, StoreError> {
         let layout = self.shared.layout();
         let all = layout.map(|layout| layout.map().all()).unwrap_or_default();

@@ -526,7 +526,8 @@ fn next_of<S: ReplicaState>(
                         return None;
                     }
                     Decision::Held(source) => {
-                        // Only this attempt can ask other groups for the rows that the thunk fetches.
+                        // Only this attempt can ask other groups for the rows that the thunk
+                        // fetches.
                         if let Source::Thunk | Source::StandIn = source {
                             let effects = held::run(shared, executor, (at, header), upto, view)?;
                             journal.adopt([(at, Journal::result_of(&effects))]);

@@ -16,12 +16,12 @@ mod views;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use super::computed::Computed;
 use super::decided::Release;
 use super::journal::Journal;
 use super::pager::Pager;
 use super::schedule::Schedule;
 use super::serial::SerialExecutor;
-use super::steps::Computed;
 pub(crate) use partners::{Output, Partners};
 use plimsoll_core::groups::{Given, GroupSet, Layout, Unread, Values};
 use plimsoll_core::handoff::{Batch, Gift, Reach};
@@ -45,7 +45,6 @@ pub struct Participant {
     partners: Partners,
     schedule: Schedule,
     unplanned: VecDeque<(Timestamp, Arc<Record>)>,
-    made_bytes: u64,
     journal: Journal,
 }
 
@@ -57,7 +56,6 @@ impl Participant {
             layout,
             schedule: Schedule::default(),
             unplanned: VecDeque::new(),
-            made_bytes: 0,
             journal: Journal::default(),
         }
     }
@@ -85,11 +83,6 @@ impl Participant {
     /// The first record that is not applied.
     pub fn first(&self) -> Option<Timestamp> {
         self.partners.first()
-    }
-
-    /// The size of all contributions that were made so far.
-    pub fn made_bytes(&self) -> u64 {
-        self.made_bytes
     }
 
     /// The records that have their results, applied or not.
@@ -150,8 +143,7 @@ impl Participant {
             let own = Overlaid(executor.versions(), &self.schedule, case.reads_at());
             let result = case.attempt(transaction, &own, |view| run(at, transaction, view));
             self.partners.foretell(&case, &self.schedule);
-            let gift = self.partners.end(case, result.as_ref(), REMEMBERED_BYTES_MAX);
-            self.made_bytes += gift.map_or(0, |gift| gift.contribution.weight() as u64);
+            self.partners.end(case, result.as_ref(), REMEMBERED_BYTES_MAX);
             match result {
                 Some(computed) => self.schedule.end(computed),
                 None => self.schedule.leave(at),

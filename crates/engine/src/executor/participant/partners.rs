@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use super::super::computed::Computed;
 use super::super::schedule::{Link, Role, Schedule};
-use super::super::steps::Computed;
 use super::inbox::Inbox;
 use super::kept;
 use super::starts::ForeignWrites;

@@ -7,11 +7,11 @@ pub(super) use runner::Parts;
 
 use std::sync::Arc;
 
+use super::super::computed::Computed;
 use super::super::digest::digest_of_record;
 use super::super::outcomes::Outcomes;
 use super::super::resolve::{resolution, target_of};
 use super::super::serial::SerialExecutor;
-use super::super::steps::Computed;
 use super::kept;
 use super::views::{Own, Whole};
 use plimsoll_core::groups::{Contribution, Forget, Given, GroupBug, GroupSet, Layout, PairSum, Route, Values};

@@ -133,8 +133,8 @@ impl<'a> Results<'a> {
         Journal::effects_of(self.own.get(&at).or(self.others.get(&at))?)
     }
 
-    /// The effects of the next record of `executor`, whose id the caller has checked, and whose thunk
-    /// would see `view`.
+    /// The effects of the next record of `executor`, whose id the caller has checked, and whose
+    /// thunk would see `view`.
     pub(super) fn effects(
         &self,
         executor: &Executor,

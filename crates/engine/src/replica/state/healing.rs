@@ -35,7 +35,7 @@ impl DiskState {
         Ok(Self::over((disk, current), versions, registry, options))
     }
 
-    pub(crate) fn versions(&self) -> &DiskVersions {
+    pub fn versions(&self) -> &DiskVersions {
         self.executor.versions()
     }
 

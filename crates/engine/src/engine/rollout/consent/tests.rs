@@ -53,7 +53,7 @@ fn context(shape: Shape, log: Vec<LogEntry>) -> Context {
     let mut cx = Context::new(
         host,
         root,
-        crate::engine::legacy::Origin::of(config(node(1)).genesis),
+        crate::legacy::origin::Origin::of(config(node(1)).genesis),
         Monotonic(0),
         Hlc::ZERO,
     );

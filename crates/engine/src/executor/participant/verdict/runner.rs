@@ -6,7 +6,7 @@
 use super::super::claimed::{Claimed, take_fetches};
 use super::super::views::Own;
 use super::Case;
-use crate::executor::steps::Computed;
+use crate::executor::computed::Computed;
 use plimsoll_core::codec::encoded_len;
 use plimsoll_core::groups::{Contribution, Fetch, Given, GroupBug, GroupSet, Note, Ran, Route, Values};
 use plimsoll_core::id::GroupId;

@@ -1,10 +1,6 @@
-//! How a shell opens stores that heal, and what it learns of them.
+//! How a shell opens stores that heal.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError};
-
-use crate::engine::{Gate, Worker};
+use crate::engine::Worker;
 use crate::replica::inspection::{Depth, Inspection};
 use crate::replica::log::Replay;
 use crate::replica::restatement::{Restatement, Restater};
@@ -16,9 +12,9 @@ use plimsoll_protocol::{LogEntry, Recovered};
 use plimsoll_store::StoreError;
 use plimsoll_store::disk::Disk;
 use plimsoll_store::segments::{SegmentLog, SegmentOptions};
-
-pub use crate::engine::HealingStatus;
-pub use plimsoll_store::versions::healing::BlockExtent;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 type NodeLog = ReplicaLog<SegmentLog<LogEntry>>;
 
@@ -102,7 +98,7 @@ impl Opening {
 }
 
 /// Lets a process heal, and help its peers. An [`Opening`] must have opened its states.
-pub fn enable(worker: Worker<DiskState>, log: &NodeLog) -> Worker<DiskState> {
+pub fn enable_healing(worker: Worker<DiskState>, log: &NodeLog) -> Worker<DiskState> {
     let alarm = Arc::clone(worker.state().versions().alarm().expect("it outlives damage"));
     log.archive.shelf.get_or_init(|| Arc::downgrade(&log.log().shelf));
     worker
@@ -111,23 +107,4 @@ pub fn enable(worker: Worker<DiskState>, log: &NodeLog) -> Worker<DiskState> {
         .stores
         .get_or_init(|| (Arc::clone(&log.archive), alarm));
     worker
-}
-
-/// All blocks of a state.
-pub fn blocks(state: &DiskState) -> Vec<BlockExtent> {
-    state.versions().extents()
-}
-
-/// What the engine behind this gate shows.
-pub fn status(gate: &Gate) -> HealingStatus {
-    let shown = gate.healing.lock().unwrap_or_else(PoisonError::into_inner);
-    HealingStatus {
-        is_scrubbing: shown.is_scrubbing || gate.wants_scrub.load(Ordering::Acquire),
-        ..shown.clone()
-    }
-}
-
-/// Has that engine begin a scrub at its next step.
-pub fn scrub(gate: &Gate) {
-    gate.wants_scrub.store(true, Ordering::Release);
 }

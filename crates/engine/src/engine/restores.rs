@@ -1,10 +1,11 @@
 //! What the shells need to keep the marks of a restore from those who may not restore.
 
-use super::{Administer, Erase};
 use crate::engine::Intent;
 use plimsoll_core::codec::decode_value;
 use plimsoll_core::key::{Key, KeyRange, Value};
 use plimsoll_core::query::{Query, Scan};
+use plimsoll_core::thunk::administer::Administer;
+use plimsoll_core::thunk::restore::Erase;
 use plimsoll_core::thunk::{Restoring, Thunk, protected, unwrapped};
 use plimsoll_core::transaction::ThunkId;
 

@@ -1,16 +1,14 @@
 //! The functions and tables of a program, with their types as JSON shows them.
 
-use super::feeds::feeds;
-use plimsoll_core::table::Taken;
-use plimsoll_core::thunk::Registry;
-use plimsoll_core::thunk::query::query_id;
-use plimsoll_core::thunk::schema::explorer::Explorer;
-pub use plimsoll_core::thunk::schema::merge::camel_case;
-use plimsoll_core::thunk::schema::merge::{Merged, merge};
-pub use plimsoll_core::thunk::schema::probe::{Probed, probed};
-use plimsoll_core::thunk::schema::types::Form;
-pub use plimsoll_core::thunk::schema::types::{Definition, Field, Type};
-use plimsoll_core::transaction::ThunkId;
+use crate::feed::access::feeds;
+use crate::table::Taken;
+use crate::thunk::Registry;
+use crate::thunk::query::query_id;
+use crate::thunk::schema::explorer::Explorer;
+use crate::thunk::schema::merge::{Merged, merge};
+use crate::thunk::schema::probe::probed;
+use crate::thunk::schema::types::{Definition, Form, Type};
+use crate::transaction::ThunkId;
 
 /// What a program offers to clients in other languages.
 #[derive(Debug)]

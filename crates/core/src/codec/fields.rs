@@ -4,10 +4,9 @@
 //! compiles again. This code is compiled once for each deserializer and type of a field. It must
 //! read exactly as the derive does, because the texts of its errors are logged.
 
+use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use std::fmt;
 use std::marker::PhantomData;
-
-use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
 type Names = &'static [&'static str];
 

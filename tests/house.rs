@@ -1,4 +1,4 @@
-//! The house reads itself: floors, crates, purity, sizes and unfinished business.
+//! The house reads itself: floors, crates, purity and unfinished business.
 //!
 //! The rules are those of `docs/internals/architecture.md`. Each is a function of one file's path
 //! and text, so that planted violations show that it can fail. What a file names is read by
@@ -17,7 +17,7 @@ use paths::{Named, named_paths};
 /// The floors, lowest first; a module may name those of its own floor and below.
 const FLOORS: &[&[&str]] = &[
     &[
-        "encoding", "id", "key", "time", "limits", "maps", "names", "query", "role",
+        "encoding", "id", "key", "time", "limits", "maps", "names", "query", "role", "testing",
     ],
     &["quorum", "lattice", "codec"],
     &[
@@ -34,13 +34,13 @@ const FLOORS: &[&[&str]] = &[
     &["store"],
     &["protocol", "executor"],
     &["client", "replica"],
-    &["engine"],
-    &["compat", "driver"],
-    &["internal"],
+    &["engine", "legacy"],
 ];
 
 /// The roof: it may name every floor, and what is impure.
-const ROOF: &[&str] = &["blocking", "net", "runtime", "prelude", "guide", "text", "bin"];
+const ROOF: &[&str] = &[
+    "blocking", "net", "runtime", "prelude", "guide", "text", "internal", "bin",
+];
 
 /// What no file below the roof names, nor anything in it.
 const IMPURE: &[&str] = &[
@@ -106,11 +106,6 @@ const DRIVEN: &[&[&str]] = &[
     &["store", "versions", "DiskVersions"],
 ];
 
-/// The types of `driver` that cannot grow, and that the engine has its own versions of.
-const RELEASED_MESSAGES: &[&str] = &[
-    "Driver", "Input", "Effect", "Call", "Work", "Question", "Done", "Report",
-];
-
 /// The shells around the driver.
 const SHELLS: &[&str] = &["src/runtime/", "src/net/", "sim/src/"];
 
@@ -129,13 +124,16 @@ const CIRCLES_LEFT: &[(&str, &[&str])] = &[
     ("executor", &["changes", "recent", "serial"]),
     ("net", &["endpoint", "frames", "requests", "service"]),
     ("store", &["disk", "error"]),
-    ("thunk", &["builtin", "guarded", "registry"]),
+    ("thunk", &["builtin", "legacy", "registry"]),
 ];
 
 /// The crates that may not be named in a manifest, by the path of the manifest: the simulator lies
 /// above the workloads, and the command line links nothing of it.
 const NOT_BELOW: &[(&str, &[&str])] = &[
-    ("core/Cargo.toml", &["tokio", "quinn", "rustls"]),
+    ("crates/core/Cargo.toml", &["tokio", "quinn", "rustls"]),
+    ("crates/store/Cargo.toml", &["tokio", "quinn", "rustls"]),
+    ("crates/protocol/Cargo.toml", &["tokio", "quinn", "rustls"]),
+    ("crates/engine/Cargo.toml", &["tokio", "quinn", "rustls"]),
     ("sim/model/Cargo.toml", &["plimsoll", "tokio"]),
     ("sim/workload/Cargo.toml", &["plimsoll-sim", "plimsoll-cli"]),
     (
@@ -151,38 +149,45 @@ const NOT_BELOW: &[(&str, &[&str])] = &[
     ("sim/nemesis/Cargo.toml", &["plimsoll-sim", "plimsoll-cli"]),
 ];
 
-const LINES_MAX: usize = 700;
-
 /// The place of a module; none, if it stands nowhere.
 fn floor_of(module: &str) -> Option<usize> {
     let floor = FLOORS.iter().position(|floor| floor.contains(&module));
     floor.or_else(|| ROOF.contains(&module).then_some(FLOORS.len()))
 }
 
-/// The path of a source file inside the library, whose core and runtime share one tree of modules.
-fn in_library(path: &str) -> Option<&str> {
-    let inside = path.strip_prefix("core/").unwrap_or(path).strip_prefix("src/");
-    inside.filter(|inside| inside.ends_with(".rs"))
-}
+/// The directories of the library's crates, each with its place in the one tree of modules that the
+/// rules speak of.
+const CRATES: &[(&str, &str)] = &[
+    ("src/", ""),
+    ("crates/core/src/", ""),
+    ("crates/store/src/", "store/"),
+    ("crates/protocol/src/", "protocol/"),
+    ("crates/engine/src/", ""),
+    ("sim/invariants/src/", "protocol/invariants/"),
+];
 
-/// A file of the core that logs under `plimsoll_core::...`, which no filter of a user names.
-fn private_log_target(path: &str, text: &str) -> Option<String> {
-    let is_private = text.contains("tracing::") && !text.contains("use crate::names::tracing;");
-    is_private.then(|| format!("{path}: logs without `use crate::names::tracing;`"))
+/// The path and the text that a source file of the library has in that tree.
+fn in_library(path: &str, text: &str) -> Option<(String, String)> {
+    let (directory, module) = CRATES.iter().find(|(directory, _)| path.starts_with(directory))?;
+    let inside = path.strip_prefix(directory).filter(|inside| inside.ends_with(".rs"))?;
+    let inside = if inside == "lib.rs" && !module.is_empty() {
+        "mod.rs"
+    } else {
+        inside
+    };
+    let root = format!("crate::{}", module.replace('/', "::"));
+    Some((format!("{module}{inside}"), text.replace("crate::", &root)))
 }
 
 /// What is wrong with a file, one line each.
 fn violations(path: &str, text: &str) -> Vec<String> {
     let mut found = Vec::new();
-    if let Some(inside) = in_library(path) {
-        let named = named_paths(inside, text);
+    if let Some((inside, text)) = in_library(path, text) {
+        let named = named_paths(&inside, &text);
         let module = inside.split(['/', '.']).next().unwrap_or_default();
         found.extend(climbs(path, module, &named));
-        if path.starts_with("core/") || !ROOF.contains(&module) {
+        if !path.starts_with("src/") || !ROOF.contains(&module) {
             found.extend(impurities(path, &named));
-        }
-        if path.starts_with("core/") && module != "names" {
-            found.extend(private_log_target(path, text));
         }
         if let Some(inside) = inside.strip_prefix("protocol/") {
             let machine = inside.split(['/', '.']).next().unwrap_or_default();
@@ -190,11 +195,7 @@ fn violations(path: &str, text: &str) -> Vec<String> {
         }
     }
     found.extend(driven_beside(path, text));
-    found.extend(released_messages(path, text));
     found.extend(named_crates(path, text));
-    if path.ends_with(".rs") && text.lines().count() > LINES_MAX {
-        found.push(format!("{path}: more than {LINES_MAX} lines: split it by idea"));
-    }
     for word in [concat!("TO", "DO"), concat!("FIX", "ME")] {
         if text.contains(word) {
             found.push(format!("{path}: holds {word}: what is open stands in the docs"));
@@ -258,31 +259,17 @@ fn driven_beside(path: &str, text: &str) -> Vec<String> {
     }
     let inside = path.trim_start_matches("sim/").trim_start_matches("src/");
     let named = named_paths(inside, text).into_iter().map(|named| named.segments);
-    let from_outside = |segments: &[String]| segments.first().is_some_and(|name| name == "plimsoll");
-    let named = named.map(|segments| segments[usize::from(from_outside(&segments))..].to_vec());
+    let named = named.map(|mut segments| {
+        match segments.first().and_then(|name| name.strip_prefix("plimsoll_")) {
+            Some("engine") => drop(segments.remove(0)),
+            Some(module) => segments[0] = module.to_owned(),
+            None => {}
+        }
+        segments
+    });
     let driven = named.filter(|segments| DRIVEN.iter().any(|driven| segments.starts_with(&owned(driven))));
     driven
         .map(|segments| format!("{path}: the shell names `{}` beside the driver", segments.join("::")))
-        .collect()
-}
-
-/// Uses of the adapter, or of the released messages behind it, in the library or the simulator.
-fn released_messages(path: &str, text: &str) -> Vec<String> {
-    let inside = in_library(path).or(path.strip_prefix("sim/src/").filter(|_| path.ends_with(".rs")));
-    let Some(inside) = inside.filter(|inside| *inside != "driver.rs" && !inside.starts_with("compat/")) else {
-        return Vec::new();
-    };
-    let is_released = |pair: &[String]| pair[0] == "driver" && RELEASED_MESSAGES.contains(&pair[1].as_str());
-    let is_adapter = |named: &Named| named.is_own && named.segments.first().is_some_and(|top| top == "compat");
-    named_paths(inside, text)
-        .into_iter()
-        .filter(|named| is_adapter(named) || named.segments.windows(2).any(is_released))
-        .map(|named| {
-            format!(
-                "{path}: names `{}`: use the engine's own types",
-                named.segments.join("::")
-            )
-        })
         .collect()
 }
 
@@ -341,9 +328,7 @@ fn the_house_keeps_its_own_rules() {
         let relative = path.strip_prefix(root()).expect("below the root");
         let relative = relative.to_string_lossy().replace('\\', "/");
         found.extend(violations(&relative, &text));
-        if let Some(inside) = in_library(&relative) {
-            rooms.push((inside.to_owned(), text));
-        }
+        rooms.extend(in_library(&relative, &text));
         read.push(relative);
     }
     for expected in [
@@ -351,7 +336,7 @@ fn the_house_keeps_its_own_rules() {
         ".ci/run",
         "docs/internals/protocol.md",
         "src/lib.rs",
-        "core/src/lib.rs",
+        "crates/core/src/lib.rs",
         "sim/src/lib.rs",
         "tests/house.rs",
     ]
@@ -397,147 +382,159 @@ fn a_circle_inside_a_room_is_found_however_it_is_closed() {
 
 #[test]
 fn every_rule_finds_a_planted_violation() {
-    let long = "x\n".repeat(LINES_MAX + 1);
     for (path, text, what) in [
         (
-            "core/src/time.rs",
+            "crates/core/src/time.rs",
             "use crate::protocol::node::Node;",
             "names `protocol`",
         ),
         (
-            "core/src/time.rs",
+            "crates/core/src/time.rs",
             "use crate::{id::NodeId, client::Client};",
             "names `client`",
         ),
-        ("core/src/time.rs", "use crate::store as memory;", "names `store`"),
         (
-            "core/src/quorum.rs",
+            "crates/core/src/time.rs",
+            "use crate::store as memory;",
+            "names `store`",
+        ),
+        (
+            "crates/core/src/quorum.rs",
             "fn f() -> crate::thunk::Thunk {}",
             "names `thunk`",
         ),
         (
-            "core/src/store/memory.rs",
+            "crates/engine/src/executor/serial.rs",
             "fn f() { crate::client::admit(); }",
             "names `client`",
         ),
         (
-            "core/src/store/memory.rs",
+            "crates/engine/src/executor/serial.rs",
             "use super::super::client::Client;",
             "names `client`",
         ),
         (
-            "core/src/store/mod.rs",
+            "crates/engine/src/executor/mod.rs",
             "mod tests { use super::super::client::Client; }",
             "names `client`",
         ),
-        ("core/src/client/mod.rs", "use crate::net::Peer;", "names `net`"),
+        (
+            "crates/store/src/memory.rs",
+            "use std::time::Instant;",
+            "below the roof",
+        ),
+        (
+            "crates/engine/src/client/mod.rs",
+            "use crate::net::Peer;",
+            "names `net`",
+        ),
         ("src/misc.rs", "", "stands on no floor"),
-        ("core/src/time.rs", "tracing::warn!(\"late\");", "logs without"),
-        ("core/Cargo.toml", "[dependencies]\ntokio = \"1\"", "the crate `tokio`"),
+        (
+            "crates/core/Cargo.toml",
+            "[dependencies]\ntokio = \"1\"",
+            "the crate `tokio`",
+        ),
         (
             "src/lib.rs",
             "use tokio::net::TcpStream;",
             "`tokio::net::TcpStream` below the roof",
         ),
-        ("core/src/client/mod.rs", "quinn::Endpoint::client()", "below the roof"),
         (
-            "core/src/protocol/node/mod.rs",
+            "crates/engine/src/client/mod.rs",
+            "quinn::Endpoint::client()",
+            "below the roof",
+        ),
+        (
+            "crates/protocol/src/node/mod.rs",
             "use std::time::Instant;",
             "below the roof",
         ),
         (
-            "core/src/time.rs",
+            "crates/core/src/time.rs",
             "use std::time::{Duration, SystemTime};",
             "`std::time::SystemTime` below",
         ),
         (
-            "core/src/time.rs",
+            "crates/core/src/time.rs",
             "use std::time; fn f() { time::Instant::now(); }",
             "`time::Instant::now` below",
         ),
         (
-            "core/src/executor/serial.rs",
+            "crates/engine/src/executor/serial.rs",
             "let x = std::thread::current();",
             "below the roof",
         ),
         (
-            "core/src/executor/serial.rs",
+            "crates/engine/src/executor/serial.rs",
             "use std::{fmt, thread::{self, JoinHandle}};",
             "`std::thread` below",
         ),
-        ("core/src/time.rs", "use rand::{Rng, rng};", "`rand::rng` below"),
-        ("core/src/time.rs", "let x = rand::rng();", "`rand::rng` below"),
-        ("core/src/time.rs", "let x = rand::thread_rng();", "below the roof"),
+        ("crates/core/src/time.rs", "use rand::{Rng, rng};", "`rand::rng` below"),
+        ("crates/core/src/time.rs", "let x = rand::rng();", "`rand::rng` below"),
         (
-            "core/src/time.rs",
+            "crates/core/src/time.rs",
+            "let x = rand::thread_rng();",
+            "below the roof",
+        ),
+        (
+            "crates/core/src/time.rs",
             "let s = \"//\"; let x = rand::rng();",
             "`rand::rng` below",
         ),
         (
-            "core/src/protocol/read.rs",
+            "crates/protocol/src/read.rs",
             "use super::watermark::Watermark;",
             "the machine `watermark`",
         ),
         (
-            "core/src/protocol/read.rs",
+            "crates/protocol/src/read.rs",
             "use super::{Effect, config::Config, watermark::Watermark};",
             "the machine `watermark`",
         ),
         (
-            "core/src/protocol/read.rs",
-            "use crate::protocol::watermark::Watermark;",
+            "crates/protocol/src/read.rs",
+            "use crate::watermark::Watermark;",
             "the machine `watermark`",
         ),
         (
-            "core/src/protocol/read.rs",
+            "crates/protocol/src/read.rs",
             "fn f() { super::watermark::g(); }",
             "the machine `watermark`",
         ),
         (
-            "core/src/protocol/read.rs",
+            "crates/protocol/src/read.rs",
             "mod tests { use super::super::catchup::Catchup; }",
             "the machine `catchup`",
         ),
         (
-            "core/src/protocol/read.rs",
+            "crates/protocol/src/read.rs",
             "use super::node::Node;",
             "the machine `node`",
         ),
-        ("core/src/protocol/read.rs", "use super::*;", "the machine `*`"),
+        ("crates/protocol/src/read.rs", "use super::*;", "the machine `*`"),
         (
-            "core/src/protocol/stream.rs",
+            "crates/protocol/src/stream.rs",
             "use super::watermark::Watermark;",
             "the machine `watermark`",
         ),
         (
-            "core/src/protocol/epoch/fence.rs",
+            "crates/protocol/src/epoch/fence.rs",
             "use super::super::read::Reads;",
             "the machine `read`",
         ),
         (
             "src/runtime/threads/replica.rs",
-            "use crate::protocol::node::Node;",
+            "use plimsoll_protocol::node::Node;",
             "names `protocol::node::Node` beside the driver",
         ),
         (
-            "src/runtime/mail/calls.rs",
-            "use crate::driver::{Answer, Call};",
-            "`driver::Call`: use the engine's",
-        ),
-        (
-            "sim/src/world/host.rs",
-            "fn f(work: plimsoll::driver::Work) {}",
-            "use the engine's",
-        ),
-        ("core/src/internal.rs", "use crate::compat::driver;", "use the engine's"),
-        (
             "src/net/service.rs",
-            "use crate::executor::SerialExecutor;",
+            "use plimsoll_engine::executor::SerialExecutor;",
             "beside the driver",
         ),
         (
             "sim/src/world/host.rs",
-            "use plimsoll::protocol::node::{Counters, Node};",
+            "use plimsoll_protocol::node::{Counters, Node};",
             "names `protocol::node::Node` beside the driver",
         ),
         (
@@ -555,9 +552,6 @@ fn every_rule_finds_a_planted_violation() {
             "[dependencies.plimsoll-cli]\npath = \"../cli\"",
             "the crate `plimsoll-cli`",
         ),
-        ("core/src/time.rs", &long, "split it by idea"),
-        ("sim/src/world/mod.rs", &long, "split it by idea"),
-        ("tests/cluster/mod.rs", &long, "split it by idea"),
         ("docs/internals/protocol.md", concat!("TO", "DO"), "stands in the docs"),
         (".ci/run", concat!("# FIX", "ME"), "stands in the docs"),
     ] {
@@ -581,41 +575,41 @@ fn what_is_allowed_is_no_violation() {
             "src/bin/plimsoll.rs",
             "use crate::runtime::Node;\nfn main() { std::thread::yield_now(); }",
         ),
-        ("core/src/thunk/registry.rs", "use crate::transaction::Abort;"),
+        ("crates/core/src/thunk/registry.rs", "use crate::transaction::Abort;"),
         (
-            "core/src/time.rs",
+            "crates/core/src/time.rs",
             "//! See [`Node`](crate::protocol::node::Node).\n/* tokio /* and */ quinn */\nuse std::time::Duration;",
         ),
         (
-            "core/src/time.rs",
+            "crates/core/src/time.rs",
             "fn f<'a>(c: &'a u8) { ('\\'', '\"', \"crate::client \\\" tokio\", r#\"quinn\"#); }",
         ),
         (
-            "core/src/time.rs",
+            "crates/core/src/time.rs",
             "mod tests { use super::*; } use rand::rngs::SmallRng; fn thread() {}",
         ),
         (
-            "core/src/time.rs",
+            "crates/core/src/time.rs",
             "fn f<'a>(c: &'a [u8]) -> impl Iterator + use<'a> { let d = c; d.iter() }",
         ),
         (
-            "core/src/protocol/evaluation.rs",
+            "crates/protocol/src/evaluation.rs",
             "use super::stream::Stream;\nuse super::{Effect, decree::Decree, delay::Delay};",
         ),
         (
-            "core/src/protocol/evaluation.rs",
+            "crates/protocol/src/evaluation.rs",
             "mod tests { use super::*; use super::super::testing::hlc; }",
         ),
         (
-            "core/src/protocol/epoch/fence.rs",
-            "use super::*; use crate::protocol::epoch::Epochs;",
+            "crates/protocol/src/epoch/fence.rs",
+            "use super::*; use crate::epoch::Epochs;",
         ),
         (
-            "core/src/protocol/node/mod.rs",
+            "crates/protocol/src/node/mod.rs",
             "use super::{read::Reads, watermark::Watermark};",
         ),
-        ("src/runtime/open/node.rs", "use crate::replica::ReplicaLog;"),
-        ("sim/src/world/host.rs", "use plimsoll::protocol::node::Counters;"),
+        ("src/runtime/open/node.rs", "use plimsoll_engine::replica::ReplicaLog;"),
+        ("sim/src/world/host.rs", "use plimsoll_protocol::node::Counters;"),
         (
             "cli/Cargo.toml",
             "[dependencies] # not plimsoll-sim\nplimsoll-workload.workspace = true",

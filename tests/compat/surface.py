@@ -1,19 +1,19 @@
 #!/usr/bin/env python3
-"""Reads the public API from a directory of rustdoc JSON files, which `.ci/long semver` makes.
+"""surface.py JSON: prints the public names of the users' crates, from a directory of rustdoc's JSON.
 
-    surface.py list JSON        prints every public path, method, field and variant
-    surface.py lock JSON OUT    writes Rust that compiles only while all of them are as they were,
-                                without the lines that the earlier locks beside OUT have
+It fails if one of them has no documentation, or has a signature with a type that users cannot name.
+`.ci/long public_names` makes the directory, and compares the list with public.txt.
 """
 
 import json
 import sys
-from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
 Json = dict[str, Any]
+
+USERS_CRATES = ["plimsoll", "plimsoll_backup", "plimsoll_cli", "plimsoll_http", "plimsoll_sim"]
 
 
 class Item(NamedTuple):
@@ -38,12 +38,10 @@ class Item(NamedTuple):
     def is_public(self) -> bool:
         return bool(self.data["visibility"] == "public")
 
-    @property
-    def is_exhaustive(self) -> bool:
-        return "non_exhaustive" not in self.data["attrs"]
-
-    def items(self, ids: list[int]) -> list["Item"]:
-        return [Item(self.crate, self.crate["index"][str(one)]) for one in ids]
+    def items(self, ids: list[int | None]) -> list["Item"]:
+        """Those of the items that are neither private nor hidden."""
+        index = self.crate["index"]
+        return [Item(self.crate, index[str(one)]) for one in ids if str(one) in index]
 
     def fields(self) -> list["Item"]:
         """The fields of a struct or a variant. Those of a tuple are named by their position."""
@@ -57,9 +55,35 @@ class Item(NamedTuple):
         blocks = [block for block in self.items(self.inner["impls"]) if block.inner["trait"] is None]
         return [member for block in blocks for member in self.items(block.inner["items"]) if member.is_public]
 
-    def parameters(self) -> list[Json]:
-        """The generic parameters other than lifetimes."""
-        return [one for one in self.inner.get("generics", {}).get("params", []) if "lifetime" not in one["kind"]]
+    def parts(self) -> list["Item"]:
+        """Its fields, variants, methods, constants and associated types."""
+        match self.kind:
+            case "trait":
+                return self.items(self.inner["items"])
+            case "enum":
+                return self.members() + self.items(self.inner["variants"])
+            case "struct":
+                return self.members() + self.fields()
+            case "variant":
+                return self.fields()
+            case _:
+                return []
+
+    def named_types(self) -> Iterator[tuple[str, ...]]:
+        """The kind and path of each type and trait in its signature."""
+        for number in paths_in(self.inner):
+            if summary := self.crate["paths"].get(str(number)):
+                yield (summary["kind"], *summary["path"])
+
+
+def paths_in(value: object) -> Iterator[int]:
+    if isinstance(value, dict):
+        if "path" in value and "id" in value:
+            yield value["id"]
+        value = list(value.values())
+    if isinstance(value, list):
+        for part in value:
+            yield from paths_in(part)
 
 
 class Api:
@@ -87,8 +111,7 @@ class Api:
     def below(self, path: str, module: Item) -> Iterator[tuple[str, Item]]:
         for child in module.items(module.inner["items"]):
             name, item = (child.inner["name"], self.target(child)) if child.kind == "use" else (child.name, child)
-            # A crate's own module `internal` is not API. One that is re-exported would be.
-            if not child.is_public or name == "_" or child.name == "internal":
+            if not child.is_public or name == "_":
                 continue
             if child.kind == "use" and child.inner["is_glob"]:
                 yield from self.below(path, item)
@@ -98,87 +121,42 @@ class Api:
                 yield from self.below(f"{path}::{name}", item)
 
     def paths(self) -> Iterator[tuple[str, Item]]:
-        for name, crate in self.crates.items():
+        for name in USERS_CRATES:
+            crate = self.crates[name]
             yield from self.below(name, Item(crate, crate["index"][str(crate["root"])]))
 
-    def types(self) -> list[tuple[str, Item]]:
-        """Each struct, enum and trait once, under its shortest path."""
-        found: dict[int, tuple[str, Item]] = {}
+    def names(self) -> Iterator[tuple[str, Item]]:
+        """Every path, and the parts of each type under its shortest path."""
+        seen: set[int] = set()
         for path, item in sorted(self.paths(), key=lambda entry: (len(entry[0]), entry[0])):
-            if item.kind in ("struct", "enum", "trait"):
-                found.setdefault(id(item.data), (path, item))
-        return sorted(found.values(), key=lambda entry: entry[0])
+            yield path, item
+            if id(item.data) not in seen:
+                seen.add(id(item.data))
+                yield from ((f"{path}::{part.name}", part) for part in item.parts())
 
 
-def listing(api: Api) -> Iterator[str]:
-    yield from (path for path, _ in api.paths())
-    for path, item in api.types():
-        parts = item.items(item.inner["items"]) if item.kind == "trait" else item.members()
-        if item.kind == "enum":
-            parts += item.items(item.inner["variants"])
-        elif item.kind == "struct":
-            parts += [field for field in item.fields() if field.is_public]
-        yield from (f"{path}::{part.name}" for part in parts)
+def faults(api: Api) -> Iterator[str]:
+    exported = {id(item.data) for _, item in api.paths()}
+    for path, item in api.names():
+        is_position = item.kind == "struct_field" and item.name.isdigit()
+        if item.kind != "use" and not is_position and not item.data["docs"]:
+            yield f"{path} has no documentation"
+        for part in [item, *item.parts()] if item.kind == "variant" else [item]:
+            for named in part.named_types():
+                defined = api.defined.get(named)
+                is_ours = named[1].startswith("plimsoll") and "sealed" not in named
+                if is_ours and (defined is None or id(defined.data) not in exported):
+                    yield f"{path} names {'::'.join(named[1:])}, which has no public path"
 
 
-def imports(api: Api) -> Iterator[str]:
-    modules = defaultdict(set)
-    for path, _ in api.paths():
-        module, name = path.rsplit("::", 1)
-        modules[module].add(name)
-    for module, names in sorted(modules.items()):
-        yield f"const _: () = {{ use {module}::{{{', '.join(sorted(names))}}}; }};"
-
-
-def methods(api: Api) -> Iterator[str]:
-    for path, item in api.types():
-        if item.kind != "trait" and not item.parameters():
-            names = sorted(f"T::{member.name}" for member in item.members() if not member.parameters())
-            if names:
-                yield f"const _: fn() = || {{ use {path} as T; let _ = ({', '.join(names)}); }};"
-
-
-def pattern(name: str, item: Item) -> str:
-    fields = [f"{field.name}: _" for field in item.fields() if field.is_public or item.kind == "variant"]
-    is_whole = item.is_exhaustive and len(fields) == len(item.fields())
-    return f"{name} {{ {', '.join(fields if is_whole else [*fields, '..'])} }}"
-
-
-def shapes(api: Api) -> Iterator[str]:
-    """Matches every enum, constructs every struct that a program can, and reads the fields of the others."""
-    yield "fn any<T>() -> T { unreachable!() }"
-    for path, item in api.types():
-        own = f"T<{', '.join('()' for _ in item.parameters())}>".removesuffix("<>")
-        if item.kind == "enum":
-            arms = [pattern(f"T::{variant.name}", variant) for variant in item.items(item.inner["variants"])]
-            body = f"let ({' | '.join(arms if item.is_exhaustive else [*arms, '_'])}): {own} = any();"
-        elif item.kind == "trait":
-            continue
-        elif item.is_exhaustive and all(field.is_public for field in item.fields()):
-            body = f"let _: {own} = T {{ {', '.join(f'{field.name}: any()' for field in item.fields())} }};"
-        elif any(field.is_public for field in item.fields()):
-            body = f"let {pattern('T', item)}: {own} = any();"
-        else:
-            continue
-        yield f"const _: fn() = || {{ use {path} as T; {body} }};"
-
-
-def lock(api: Api, out: Path) -> None:
-    out.mkdir(exist_ok=True)
-    files = {"imports": list(imports(api)), "methods": list(methods(api)), "shapes": list(shapes(api))}
-    earlier = [file for file in out.parent.glob("v*/*.rs") if file.parent != out]
-    locked = {line for file in earlier for line in file.read_text().splitlines() if line.startswith("const")}
-    files["mod"] = [f"mod {name};" for name in files]
-    head = "//! Generated from the release by `surface.py`. An error here is one in users' programs."
-    for name, lines in files.items():
-        (out / f"{name}.rs").write_text("\n".join([head, "", *(line for line in lines if line not in locked), ""]))
+def main(directory: str) -> None:
+    api = Api(Path(directory))
+    print(*sorted({path for path, _ in api.names()}), sep="\n")
+    if found := sorted(set(faults(api))):
+        sys.exit("\n".join(found))
 
 
 if __name__ == "__main__":
-    match sys.argv[1:]:
-        case ["list", directory]:
-            print(*sorted(set(listing(Api(Path(directory))))), sep="\n")
-        case ["lock", directory, out]:
-            lock(Api(Path(directory)), Path(out))
-        case _:
-            sys.exit(__doc__)
+    if len(sys.argv) != 2:
+        sys.exit(__doc__)
+    main(sys.argv[1])

@@ -58,6 +58,7 @@ pub fn is(number: u32) -> bool {
 TESTS = [
     "checkpoint", "clocks", "code", "epochs", "executor", "flush", "forwarding", "identity", "invariants", "lattice", "membership", "parking", "pipeline", "placement", "protocol", "pruning", "skip", "snapshots", "storage",
 ]
+PRIVATE = ["core", "store", "protocol", "engine"]
 # The program that has them.
 ALL = "tests/all.rs"
 OWN_PROGRAMS = ["tests/arrow.rs", "tests/codec_allocation.rs", "tests/house.rs"]
@@ -79,10 +80,10 @@ def copy_with(changes):
             text = texts.get(name) or (ROOT / name).read_text()
             if text.count(find) != 1:
                 sys.exit(f"{name}: this stands there {text.count(find)} times, and should once: {find}")
-            library = "crate" if name.startswith(("src/", "crates/core/src/")) else "plimsoll"
+            library = "crate" if name.startswith("crates/core/") else "plimsoll_core"
             texts[name] = text.replace(find, edit["put"].replace("{M}", f"{library}::mutant::is({number})"))
-    for name, line in ("crates/core/src/lib.rs", "pub mod mutant;"), ("src/lib.rs", "pub use plimsoll_core::mutant;"):
-        texts[name] = f"{texts.get(name) or (ROOT / name).read_text()}\n{line}\n"
+    root = "crates/core/src/lib.rs"
+    texts[root] = f"{texts.get(root) or (ROOT / root).read_text()}\npub mod mutant;\n"
     files = {SOURCE / name: (ROOT / name).read_bytes() for name in listed.stdout.splitlines() if (ROOT / name).is_file()}
     files |= {SOURCE / name: text.encode() for name, text in texts.items()}
     for path in list(SOURCE.rglob("*")):
@@ -109,7 +110,7 @@ def cargo(*arguments):
 
 def build():
     """Builds the tests as the gate does. Gives their programs by the files they begin with."""
-    hot = ["plimsoll-core", "plimsoll-sim", "plimsoll-workload"]
+    hot = [f"plimsoll-{name}" for name in (*PRIVATE, "invariants", "sim", "workload")]
     builds = [["--workspace", "--tests", *(f"--exclude={package}" for package in hot)], ["--workspace", "--test", "all"]]
     builds += [["-p", package, "--lib", f"--config=profile.test.package.{package}.opt-level=0"] for package in hot]
     return {
@@ -125,7 +126,7 @@ def checks(simulator, tests, jobs):
         return f"sweep {scenario} {seeds}", [simulator, "sweep", scenario, "--seeds", seeds, "--jobs", str(jobs)]
 
     yield sweep(*FIRST_SWEEP)
-    for library in "crates/core/src/lib.rs", "src/lib.rs":
+    for library in *(f"crates/{name}/src/lib.rs" for name in PRIVATE), "src/lib.rs":
         yield f"unit tests of {library}", [tests[library], "--test-threads", str(jobs)]
     for name in TESTS:
         yield f"test {name}", [tests[ALL], f"{name}::", "--test-threads", str(jobs)]

@@ -16,7 +16,7 @@ use plimsoll_store::disk::SimulatedDisk;
 use plimsoll_store::versions::{DiskVersions, FlushReport, Standing};
 use plimsoll_store::{History, MemoryVersions, Portion, StoreError, VersionVisitor, Versions};
 use proptest::prelude::*;
-use rand::{RngExt as _, SeedableRng};
+use rand::SeedableRng;
 use rand_xoshiro::Xoshiro256PlusPlus;
 
 use crate::store::medium::Memory;

@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::call::Answer;
 use super::messages::Effect;
 use super::observer::Observer;
-use super::peer::{DeployMessage, Envelope, Frame, PeerMessage};
+use super::peer::{DeployMessage, Envelope, Frame, PeerMessage, SwitchTime};
 use super::state::damage::Damage;
 use super::state::findings::{Applied, Findings};
 use super::state::pipeline::Pipeline;
@@ -43,6 +43,8 @@ pub(crate) struct Context {
     pub(crate) applied: Applied,
     /// The last switch that was applied here, or that a peer has announced.
     pub(crate) active: Option<Arc<Active>>,
+    /// The latest switch whose time a peer has told.
+    pub(crate) told_switch: Option<SwitchTime>,
     pub(crate) start: Start,
     pub(crate) origin: Origin,
     /// The members that have sent nothing since this start, or since they were last found silent.
@@ -110,6 +112,7 @@ impl Context {
             findings: Arc::default(),
             applied: Applied::default(),
             active: None,
+            told_switch: None,
             unfit: BTreeMap::new(),
             requests: 0,
         }

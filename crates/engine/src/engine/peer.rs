@@ -61,6 +61,17 @@ pub(crate) enum PeerMessage {
     /// Asks since when the cluster has the level at which homes follow from ids.
     WantHomesSince,
     HomesSince(Hlc),
+    /// Asks for the time of the last switch, which a node that holds no group never applies.
+    WantLastSwitch,
+    LastSwitch(SwitchTime),
+}
+
+/// When a switch of builds took effect.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+pub(crate) struct SwitchTime {
+    /// Its number.
+    pub(crate) switches: u32,
+    pub(crate) at: Hlc,
 }
 
 /// What lets a majority go on during a deploy.

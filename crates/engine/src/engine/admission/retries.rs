@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::engine::context::Context;
-use crate::engine::legacy::homes::is_by_id;
+use crate::engine::legacy::homes::{is_by_id, last_switch};
 use crate::engine::reader::inquiry::{Finding, Inquiry};
 use crate::executor::{Known, is_repetition};
 use plimsoll_core::codec;
@@ -52,16 +52,6 @@ pub(crate) enum LookedUp {
     Reply(RequestId, Reply),
 }
 
-/// The time of the last switch, if a replica here has applied it.
-fn last_switch(cx: &Context) -> Option<Hlc> {
-    let is_applied = cx
-        .applied
-        .active
-        .values()
-        .any(|active| active.switches == cx.switches());
-    is_applied.then_some(cx.applied.switched_at)
-}
-
 impl Retries {
     /// Whether an earlier build may have used the id of this call, with another home.
     #[inline]
@@ -77,7 +67,7 @@ impl Retries {
     }
 
     /// Begins the look-up for a call that is marked with the active build. It refuses the call
-    /// before the first switch.
+    /// before the first switch, and while this node does not know the time of the last one.
     pub(crate) fn begin(
         &mut self,
         cx: &Context,

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use crate::engine::context::Context;
 use crate::engine::messages::Effect;
-use crate::engine::peer::PeerMessage;
+use crate::engine::peer::{PeerMessage, SwitchTime};
 use crate::legacy::origin::HOMES_BY_ID;
 use plimsoll_core::id::{NodeId, TransactionId};
 use plimsoll_core::limits::ID_AHEAD_MAX;
-use plimsoll_core::time::{Monotonic, Now};
+use plimsoll_core::time::{Hlc, Monotonic, Now};
 use plimsoll_core::transaction::{Outcome, Transaction};
 use plimsoll_protocol::Reply;
 
@@ -35,8 +35,19 @@ pub(crate) fn is_by_id(cx: &Context, id: TransactionId) -> Option<bool> {
     Some(id.unix_millis() > raised_at.plus(ID_AHEAD_MAX).unix_millis())
 }
 
-/// Gets the time of the raise while the state of this node does not have it: the node may hold no
-/// group or be behind, or the raise may never have been logged.
+/// The time of the last switch, if a replica here has applied it or a peer has told it. The look-up
+/// of an id that has its home by key needs it.
+pub(crate) fn last_switch(cx: &Context) -> Option<Hlc> {
+    let switches = cx.switches();
+    if cx.applied.active.values().any(|active| active.switches == switches) {
+        return Some(cx.applied.switched_at);
+    }
+    let told = cx.told_switch.filter(|told| told.switches == switches)?;
+    Some(told.at)
+}
+
+/// Gets the times of the raise and of the last switch while the state of this node does not have
+/// them: the node may hold no group or be behind, or the raise may never have been logged.
 #[derive(Debug, Default)]
 pub(crate) struct Homes {
     ask_at: Monotonic,
@@ -53,17 +64,27 @@ enum Raise {
 }
 
 impl Homes {
-    /// Asks the other members for the time, and returns the raise if this node is to submit it.
+    /// Asks the other members for the times, and returns the raise if this node is to submit it.
     /// Several nodes may do so, since only the first such record writes the level's key.
     pub(crate) fn tend<C>(&mut self, cx: &Context, now: Now, effects: &mut Vec<Effect<C>>) -> Option<Transaction> {
-        if !depend_on_raise(cx) || cx.findings.homes_by_id_since.get().is_some() || now.monotonic < self.ask_at {
+        if !depend_on_raise(cx) || now.monotonic < self.ask_at {
+            return None;
+        }
+        let lacks_raise = cx.findings.homes_by_id_since.get().is_none();
+        let lacks_switch = cx.active.is_some() && last_switch(cx).is_none();
+        if !lacks_raise && !lacks_switch {
             return None;
         }
         self.ask_at = now.monotonic.plus(ASK_AGAIN);
         for member in cx.root.all_members().into_iter().filter(|member| *member != cx.id()) {
-            cx.send(member, PeerMessage::WantHomesSince, now, effects);
+            if lacks_raise {
+                cx.send(member, PeerMessage::WantHomesSince, now, effects);
+            }
+            if lacks_switch {
+                cx.send(member, PeerMessage::WantLastSwitch, now, effects);
+            }
         }
-        if self.raise != Raise::Due || !cx.root.is_member() {
+        if !lacks_raise || self.raise != Raise::Due || !cx.root.is_member() {
             return None;
         }
         self.raise = Raise::UnderWay;
@@ -88,6 +109,20 @@ impl Homes {
     pub(crate) fn on_wanted<C>(cx: &Context, from: NodeId, now: Now, effects: &mut Vec<Effect<C>>) {
         if let Some(at) = cx.findings.homes_by_id_since.get() {
             cx.send(from, PeerMessage::HomesSince(*at), now, effects);
+        }
+    }
+
+    pub(crate) fn on_switch_wanted<C>(cx: &Context, from: NodeId, now: Now, effects: &mut Vec<Effect<C>>) {
+        if let Some(at) = last_switch(cx) {
+            let switches = cx.switches();
+            cx.send(from, PeerMessage::LastSwitch(SwitchTime { switches, at }), now, effects);
+        }
+    }
+
+    pub(crate) fn on_switch_told(cx: &mut Context, switch: SwitchTime) {
+        // Answers of several peers cross, and some of them are behind.
+        if cx.told_switch.is_none_or(|told| told.switches < switch.switches) {
+            cx.told_switch = Some(switch);
         }
     }
 }

@@ -43,6 +43,8 @@ impl<C: Caller> Engine<C> {
             PeerMessage::Deploy(message) => deploys.on_message(cx, (from, message), now, step.effects),
             PeerMessage::WantHomesSince => Homes::on_wanted(cx, from, now, step.effects),
             PeerMessage::HomesSince(since) => _ = cx.findings.homes_by_id_since.set(since),
+            PeerMessage::WantLastSwitch => Homes::on_switch_wanted(cx, from, now, step.effects),
+            PeerMessage::LastSwitch(switch) => Homes::on_switch_told(cx, switch),
             PeerMessage::Repair(group, message) => {
                 let (resources, message) = (&self.admission.resources, (from, group, message));
                 self.repair.on_message(cx, resources, message, now, step.effects)

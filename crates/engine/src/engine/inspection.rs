@@ -3,8 +3,8 @@
 use std::sync::PoisonError;
 use std::time::Duration;
 
+use super::admission::health::HealthMonitor;
 use super::admission::resources::Resources;
-use super::admission::vitals::Vitals;
 use super::context::Context;
 use super::evaluation::watchdog::Watchdog;
 use super::log::durability::Durability;
@@ -44,7 +44,7 @@ pub(crate) struct Inspection<'a, C> {
     pub(crate) meters: &'a Meters,
     pub(crate) log: &'a Durability,
     pub(crate) resources: &'a Resources<C>,
-    pub(crate) vitals: &'a Vitals,
+    pub(crate) health: &'a HealthMonitor,
     pub(crate) watchdog: &'a Watchdog,
     pub(crate) publication: &'a Publication,
     pub(crate) deploys: &'a Deploys<C>,
@@ -109,7 +109,7 @@ impl<C> Inspection<'_, C> {
         if let Some(standing) = self.deploys.standing(cx, &status.standing, now.monotonic) {
             status.standing = standing;
         }
-        if let (Standing::Serving, Some(by)) = (&status.standing, self.vitals.behind_by(cx, self.log, now)) {
+        if let (Standing::Serving, Some(by)) = (&status.standing, self.health.behind_by(cx, self.log, now)) {
             let ms = by.as_millis() as u64;
             status.standing = Standing::Behind { ms };
         }
@@ -123,10 +123,10 @@ impl<C> Inspection<'_, C> {
             disk_reserve_bytes: measured.space.map_or(0, |space| space.reserve()),
             is_disk_low: measured.is_disk_low() || self.resources.is_full(),
             memory_budget_bytes: self.resources.budget().bytes() as u64,
-            sync_wait_ms: self.vitals.sync_wait(self.log, now).as_millis() as u64,
+            sync_wait_ms: self.health.sync_wait(self.log, now).as_millis() as u64,
             unheard: node.unheard(UNHEARD_AFTER, now.monotonic),
             clocks_apart_ms: node.clocks_apart_ms(now).into_map(),
-            idle_lag_ms: Vitals::idle_lag(self.cx, now).as_millis() as u64,
+            idle_lag_ms: HealthMonitor::idle_lag(self.cx, now).as_millis() as u64,
         }
     }
 

@@ -198,7 +198,7 @@ impl<C: Caller> Engine<C> {
             meters: &self.meters,
             log: &self.log,
             resources: &self.admission.resources,
-            vitals: &self.admission.vitals,
+            health: &self.admission.health,
             watchdog: &self.evaluation.watchdog,
             publication: &self.reads.publication,
             deploys: &self.deploys,
@@ -246,7 +246,7 @@ impl<C: Caller> Engine<C> {
                 .map(Effect::Work),
         );
         step.emit(self.code.look_for_disputes(&self.cx).map(Effect::Work));
-        let is_behind = self.admission.vitals.turns_away();
+        let is_behind = self.admission.health.is_redirecting();
         self.reads.publish(&self.cx, is_behind, at, effects);
     }
 

@@ -388,13 +388,13 @@ impl Course {
 
     /// Waits, and doubles the next pause.
     async fn pause_longer(&mut self) {
-        self.part(self.pause).await;
+        self.sleep_with_jitter(self.pause).await;
         self.pause = (self.pause * 2).min(self.staging.pause_max);
     }
 
     /// Waits between half of this time and all of it, so that transactions that were stale together
     /// do not meet again.
-    async fn part(&mut self, at_most: Duration) {
+    async fn sleep_with_jitter(&mut self, at_most: Duration) {
         let half = at_most / 2;
         let more = half.mul_f64(f64::from(self.random.next_u32()) / f64::from(u32::MAX));
         self.mailbox.ask(Ask::Pause(half + more)).await;

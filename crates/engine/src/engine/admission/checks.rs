@@ -1,8 +1,8 @@
 //! The reasons for which the engine refuses a call that the host would take.
 
 use super::claims::needs_claims;
+use super::health::HealthMonitor;
 use super::resources::Resources;
-use super::vitals::Vitals;
 use crate::engine::call::Call;
 use crate::engine::context::Context;
 use crate::engine::legacy::homes::is_by_id;
@@ -21,7 +21,7 @@ pub(crate) fn check<C>(
     cx: &Context,
     call: &Call,
     resources: &mut Resources<C>,
-    vitals: &Vitals,
+    health: &HealthMonitor,
     now: Now,
 ) -> Result<(), Refusal> {
     let needs_current_replica = match call {
@@ -29,7 +29,7 @@ pub(crate) fn check<C>(
         Call::Read { mode, .. } | Call::DryRun { mode, .. } => *mode == ReadMode::Strict,
         _ => false,
     };
-    if needs_current_replica && vitals.turns_away() {
+    if needs_current_replica && health.is_redirecting() {
         return Err(Refusal::Behind { node: cx.id() });
     }
     check_build(cx, call)?;

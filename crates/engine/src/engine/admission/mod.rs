@@ -5,10 +5,10 @@ mod checks;
 pub(crate) mod claims;
 mod contention;
 mod fetching;
+pub(crate) mod health;
 pub(crate) mod relay;
 pub(crate) mod resources;
 pub(crate) mod retries;
-pub(crate) mod vitals;
 
 use super::call::{Call, Caller};
 use super::callers::{Callers, Waiting};
@@ -17,6 +17,7 @@ use super::log::durability::Durability;
 use super::messages::Effect;
 use super::quota::gate::Gate;
 use claims::Claiming;
+use health::HealthMonitor;
 use plimsoll_core::id::{GroupId, RequestId};
 use plimsoll_core::time::{Monotonic, Now};
 use plimsoll_core::transaction::Transaction;
@@ -25,12 +26,11 @@ use plimsoll_protocol::{Input, Refusal};
 use relay::Relay;
 use resources::Resources;
 use retries::Retries;
-use vitals::Vitals;
 
 #[derive(Debug)]
 pub(crate) struct Admission<C> {
     pub(crate) resources: Resources<C>,
-    pub(crate) vitals: Vitals,
+    pub(crate) health: HealthMonitor,
     pub(crate) relay: Relay<C>,
     pub(crate) claiming: Claiming,
     pub(crate) retries: Retries,
@@ -40,7 +40,7 @@ impl<C: Caller> Admission<C> {
     pub(crate) fn new() -> Self {
         Self {
             resources: Resources::new(Default::default()),
-            vitals: Vitals::default(),
+            health: HealthMonitor::default(),
             relay: Relay::new(),
             claiming: Claiming::default(),
             retries: Retries::default(),
@@ -65,9 +65,9 @@ impl<C: Caller> Admission<C> {
         now: Now,
         effects: &mut Vec<Effect<C>>,
     ) -> Option<(C, Call)> {
-        if let Some(to) = self.relay.target(cx, &caller, &call, &self.vitals, now.monotonic) {
+        if let Some(to) = self.relay.target(cx, &caller, &call, &self.health, now.monotonic) {
             effects.push(Effect::Relay(to, caller, Box::new(call)));
-        } else if let Err(refusal) = checks::check(cx, &call, &mut self.resources, &self.vitals, now) {
+        } else if let Err(refusal) = checks::check(cx, &call, &mut self.resources, &self.health, now) {
             // Its ticket is returned before the caller wakes up.
             drop(call);
             effects.push(Effect::refuse(caller, refusal));
@@ -102,7 +102,7 @@ impl<C: Caller> Admission<C> {
     /// which [deletes](super::messages::DiskRoom).
     pub(crate) fn has_capacity(&self, cx: &Context, log: &Durability, group: GroupId, now: Now) -> bool {
         let is_short = |short: &GroupId| [group, GroupId::ROOT].contains(short);
-        self.vitals.behind_by(cx, log, now).is_none()
+        self.health.behind_by(cx, log, now).is_none()
             && !self.resources.is_log_full()
             && !self.resources.short_of_memory(cx).iter().any(is_short)
     }
@@ -118,7 +118,7 @@ impl<C: Caller> Admission<C> {
         if self.resources.needs_flush() {
             self.resources.expire(cx, now.monotonic, effects);
         }
-        if self.vitals.tend(cx, log, now) {
+        if self.health.poll(cx, log, now) {
             let refusal = Refusal::Behind { node: cx.id() };
             callers.abandon(cx.id(), effects);
             self.resources.refuse_until(now.monotonic, &refusal, effects);

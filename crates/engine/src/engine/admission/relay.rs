@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::checks::check_build;
-use super::vitals::Vitals;
+use super::health::HealthMonitor;
 use crate::engine::call::{Answer, Call, Caller};
 use crate::engine::callers::{Callers, Waiting};
 use crate::engine::context::Context;
@@ -59,13 +59,13 @@ impl<C: Caller> Relay<C> {
         cx: &Context,
         caller: &C,
         call: &Call,
-        vitals: &Vitals,
+        health: &HealthMonitor,
         now: Monotonic,
     ) -> Option<NodeId> {
         self.is_allowed.then_some(())?;
         let target = match check_build(cx, call) {
             Err(Refusal::Behind { .. }) => nearest_evaluator(cx, now),
-            _ if cx.host.is_divided && matches!(call, Call::Submit { .. }) && !vitals.turns_away() => {
+            _ if cx.host.is_divided && matches!(call, Call::Submit { .. }) && !health.is_redirecting() => {
                 nearest_coordinator(cx, now)
             }
             _ => None,

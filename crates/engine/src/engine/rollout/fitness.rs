@@ -37,7 +37,7 @@ impl<C> Own<'_, C> {
         let hears_majority = cx.live_members(now.monotonic).len() >= majority(cx.root.all_members().len());
         hears_majority
             && !may_be_wrong
-            && !self.admission.vitals.has_hung_disk(self.log, now)
+            && !self.admission.health.has_hung_disk(self.log, now)
             && !self.admission.resources.is_full()
             && !self.healing.has_lost_store()
     }

@@ -35,6 +35,7 @@ pub use certificates::{Authority, IssueError, Issued};
 pub use credentials::{Certificate, Credentials, CredentialsError, CredentialsFiles, Part, REVOKED};
 pub(crate) use endpoint::{ConnectError, Endpoint};
 pub use endpoint::{EndpointError, RenewError};
+pub(crate) use legacy::Protocol;
 pub use name::Caller;
 pub(crate) use peers::{Peers, weight};
 pub(crate) use requests::{AnswerBytes, ClientConnection, Duty, RequestError};

@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 
 use super::endpoint::Shared;
 use super::frames::{Frames, refuse_datagrams};
+use super::legacy::Protocol;
 use super::name::Caller;
 use super::places::Work;
 use super::requests::{self, AnswerBytes, Duty};
@@ -29,7 +30,7 @@ pub(crate) type Handler = Box<dyn Fn(Batch) -> Vec<Later> + Send + Sync>;
 #[derive(Clone)]
 pub struct Service {
     inbox: Arc<dyn Fn(NodeId, Vec<Message>) -> bool + Send + Sync>,
-    handlers: Arc<dyn Fn(Caller) -> Handler + Send + Sync>,
+    handlers: Arc<dyn Fn(Caller, Protocol) -> Handler + Send + Sync>,
 }
 
 impl Service {
@@ -68,7 +69,7 @@ impl Service {
         H: Fn(Vec<u8>) -> A + Send + Sync + 'static,
         A: Future<Output: Into<AnswerBytes>> + Send + 'static,
     {
-        Self::for_batches(inbox, move |caller| {
+        Self::for_batches(inbox, move |caller, _| {
             let handler = connect(caller);
             Box::new(move |batch| {
                 let begin = |(request, duty): (Bytes, Duty)| -> Later {
@@ -83,7 +84,7 @@ impl Service {
     /// The same with handlers of whole batches.
     pub(crate) fn for_batches(
         inbox: impl Fn(NodeId, Vec<Message>) -> bool + Send + Sync + 'static,
-        connect: impl Fn(Caller) -> Handler + Send + Sync + 'static,
+        connect: impl Fn(Caller, Protocol) -> Handler + Send + Sync + 'static,
     ) -> Self {
         Self {
             inbox: Arc::new(inbox),
@@ -96,8 +97,8 @@ impl Service {
     }
 
     /// Makes the handler of a connection that has just begun.
-    pub(super) fn handler(&self, caller: Caller) -> Handler {
-        (self.handlers)(caller)
+    pub(super) fn handler(&self, caller: Caller, protocol: Protocol) -> Handler {
+        (self.handlers)(caller, protocol)
     }
 }
 

@@ -3,9 +3,12 @@
 //! This module exists only with the feature `fuzzing`, and is not part of the public interface.
 
 use super::remote::allowed::{check, check_transaction};
+use super::remote::codec::decode_request;
 use super::remote::directory::{self, Directory};
-use super::remote::wire::{Request, Response, admit, decode, encode};
-use crate::net::{Address, Caller};
+use super::remote::legacy;
+use super::remote::status::{Part, StatusQuery};
+use super::remote::wire::{CallRequest, Invocation, Purpose, Request, Response, admit, decode, encode};
+use crate::net::{Address, Caller, Protocol};
 use plimsoll_core::encoding::{Decode, Encode};
 use plimsoll_core::id::{GenesisId, NodeId, TransactionId};
 use plimsoll_core::key::{Key, KeyRange, Value};
@@ -16,8 +19,8 @@ use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::{ThunkId, Transaction};
 use plimsoll_protocol::{Change, Query, ReadMode, Refusal, Reply};
 
-/// Takes any bytes as a client's request, as a node does: decodes them, checks whether the sender
-/// may ask this, and admits the transaction.
+/// Takes any bytes as a client's request, as a node does: decodes them in each protocol version,
+/// checks whether the sender may ask this, and admits the transaction.
 ///
 /// Returns the transaction, if the bytes are a request with one that this registry knows.
 ///
@@ -25,7 +28,13 @@ use plimsoll_protocol::{Change, Query, ReadMode, Refusal, Reply};
 ///
 /// The request differs after it was encoded and decoded again.
 pub fn request(bytes: &[u8], registry: &Registry) -> Option<Transaction> {
-    let request: Request = decode(bytes).ok()?;
+    let peer = Caller::Node(NodeId::new(2));
+    let [current, earlier] = [Protocol::Current, Protocol::Earlier]
+        .map(|protocol| take_request(decode_request(protocol, &peer, bytes).ok()?, registry));
+    current.or(earlier)
+}
+
+fn take_request(request: Request, registry: &Registry) -> Option<Transaction> {
     assert_comes_back(&request);
     let callers = [Scope::default(), scope()].map(|scope| {
         let name = "ann".parse().expect("it is a name");
@@ -34,18 +43,15 @@ pub fn request(bytes: &[u8], registry: &Registry) -> Option<Transaction> {
     for caller in &callers {
         let _ = check(caller, &request);
     }
-    let (id, thunk, arguments) = match request {
-        Request::Submit { id, thunk, arguments } => (id, thunk, arguments),
-        Request::DryRun {
-            id, thunk, arguments, ..
-        } => (id, thunk, arguments),
+    let call = match request {
+        Request::Call(call) => call,
         Request::Directory(told) => {
             merge(told);
             return None;
         }
         _ => return None,
     };
-    let transaction = admit(registry, id, thunk, arguments).ok()?;
+    let transaction = admit(registry, call.id, call.invocation.thunk, call.invocation.arguments).ok()?;
     for caller in &callers {
         let _ = check_transaction(caller, &transaction);
     }
@@ -58,9 +64,11 @@ pub fn request(bytes: &[u8], registry: &Registry) -> Option<Transaction> {
 ///
 /// The answer differs after it was encoded and decoded again.
 pub fn response(bytes: &[u8]) {
-    let Ok(response) = decode::<Response>(bytes) else {
-        return;
-    };
+    decode(bytes).into_iter().for_each(take_response);
+    legacy::decode_response(bytes).into_iter().for_each(take_response);
+}
+
+fn take_response(response: Response) {
     assert_comes_back(&response);
     match response {
         Response::Reply(Reply::Refused(refusal)) => drop(refusal.to_string()),
@@ -91,21 +99,24 @@ pub fn requests(transactions: impl IntoIterator<Item = (ThunkId, Value)>) -> Vec
         Request::Read {
             mode: ReadMode::Strict,
             query: query.clone(),
+            quorum: None,
         },
         Request::Read {
             mode: ReadMode::At(Hlc::from_bits(1 << 40)),
             query,
+            quorum: None,
         },
         Request::Change(Change::Join(NodeId::new(4))),
         Request::Status(id),
-        Request::Inspect,
+        Request::NodeStatus(StatusQuery::of(&Part::ALL)),
         Request::Silent(vec![NodeId::new(3)]),
         Request::Directory(known()),
         Request::Genesis,
     ];
-    let submitted = transactions
-        .into_iter()
-        .map(|(thunk, arguments)| Request::Submit { id, thunk, arguments });
+    let submitted = transactions.into_iter().map(|(thunk, arguments)| {
+        let purpose = Purpose::Submit { partition: None };
+        Request::Call(CallRequest::new(id, Invocation { thunk, arguments }, purpose))
+    });
     let requests = fixed.into_iter().chain(submitted);
     requests.map(|request| encode(&request)).collect()
 }
@@ -117,6 +128,7 @@ pub fn responses() -> Vec<Vec<u8>> {
         Response::Reply(Reply::Refused(Refusal::StorageFull { node })),
         Response::Reply(Reply::Refused(Refusal::ClockExhausted)),
         Response::Directory(known()),
+        Response::status_with(|status| status.uptime = Some(std::time::Duration::from_secs(7))),
         Response::Stopped,
         Response::Lost,
         Response::Malformed("none".to_owned()),

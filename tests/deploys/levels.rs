@@ -91,6 +91,20 @@ async fn assert_is_served(connection: &Connection) {
     timeout(PATIENCE, answers.read_to_end(0)).await.unwrap().unwrap();
 }
 
+/// Asserts that the node answers a request of 0.5.0 for its uptime in the encoding of that release.
+async fn assert_tells_uptime_as_earlier(connection: &Connection) {
+    const HEADER_BYTES: usize = 13;
+    const REQUEST: u8 = 26;
+    const RESPONSE: u8 = 25;
+    let (mut requests, mut answers) = connection.open_bi().await.unwrap();
+    // The header has the length, the number of the request, and its kind.
+    let request = [&1_u32.to_le_bytes()[..], &1_u64.to_le_bytes(), &[0, REQUEST]].concat();
+    requests.write_all(&request).await.unwrap();
+    requests.finish().unwrap();
+    let answer = timeout(PATIENCE, answers.read_to_end(64)).await.unwrap().unwrap();
+    assert_eq!(answer[HEADER_BYTES], RESPONSE, "{answer:?}");
+}
+
 async fn assert_is_told_to_upgrade(connected: Result<Connection, ConnectionError>) {
     let why = match connected {
         Ok(connection) => timeout(PATIENCE, connection.closed()).await.unwrap(),
@@ -139,7 +153,7 @@ async fn upgrade(groups: u32) {
     assert_eq!(level(&alone).await, Level::CURRENT);
     assert_is_told_to_upgrade(connect_as_earlier(&cluster, fifth_node(), 1).await).await;
     let client = Caller::Reader("ann".parse().unwrap());
-    assert_is_served(&connect_as_earlier(&cluster, client, 1).await.unwrap()).await;
+    assert_tells_uptime_as_earlier(&connect_as_earlier(&cluster, client, 1).await.unwrap()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

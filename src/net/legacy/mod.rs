@@ -20,6 +20,24 @@ use plimsoll_core::id::NodeId;
 /// The protocol version of 0.3.0 to 0.5.0.
 pub(super) const EARLIER_PROTOCOL: &[u8] = b"plimsoll/3+details";
 
+/// The protocol version that a connection has negotiated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    Current,
+    /// [`EARLIER_PROTOCOL`].
+    Earlier,
+}
+
+impl Protocol {
+    pub(super) fn of(connection: &Connection) -> Self {
+        if has_earlier_protocol(connection) {
+            Self::Earlier
+        } else {
+            Self::Current
+        }
+    }
+}
+
 /// A refused node calls again and again, so the log names it only this often.
 const WARN_EVERY: Duration = Duration::from_secs(60);
 

@@ -13,6 +13,7 @@ use super::{Kind, Parcel, WRITE_BYTES, read_more, write_parcel};
 use crate::net::address::plain;
 use crate::net::close::{Close, Ended};
 use crate::net::endpoint::{ConnectError, Endpoint};
+use crate::net::legacy::Protocol;
 use crate::net::tended::Tended;
 use plimsoll_core::id::NodeId;
 
@@ -108,6 +109,7 @@ pub struct ClientConnection {
 
 struct Owner {
     node: NodeId,
+    protocol: Protocol,
     connection: Connection,
     calls: Arc<Calls>,
     request_bytes_max: usize,
@@ -219,6 +221,7 @@ impl ClientConnection {
         shared.runtime.spawn(reader.run(receiving));
         let owner = Owner {
             node,
+            protocol: Protocol::of(&connection),
             connection,
             calls,
             request_bytes_max: shared.bounds.request_bytes_max,
@@ -233,6 +236,10 @@ impl ClientConnection {
         self.owner.node
     }
 
+    pub(crate) fn protocol(&self) -> Protocol {
+        self.owner.protocol
+    }
+
     /// Sends a request and waits for its answer. Other requests may be under way, and may be
     /// answered sooner.
     ///
@@ -243,17 +250,20 @@ impl ClientConnection {
     ///
     /// There is no answer. The error says whether the node may have worked on the request.
     pub async fn request(&self, bytes: Vec<u8>) -> Result<Vec<u8>, RequestError> {
+        self.send(bytes).await.map(Vec::from)
+    }
+
+    /// The same, except that the request is sent at once, before the future is polled.
+    pub(crate) fn send(&self, bytes: Vec<u8>) -> impl Future<Output = Result<Bytes, RequestError>> + use<> {
         let (reply, answer) = oneshot::channel();
         // The caller may have given up.
         self.request_all([(bytes, move |answer| drop(reply.send(answer)))]);
-        let lost = |_| {
+        let node = self.node();
+        let lost = move |_| {
             let reason = "this process stops".to_owned();
-            Err(RequestError::Lost {
-                node: self.node(),
-                reason,
-            })
+            Err(RequestError::Lost { node, reason })
         };
-        answer.await.unwrap_or_else(lost).map(Vec::from)
+        async move { answer.await.unwrap_or_else(lost) }
     }
 
     /// Sends requests together. The function of each is called with its answer, on the task that

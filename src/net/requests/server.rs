@@ -15,6 +15,7 @@ use super::outbox::Outbox;
 use super::{Kind, Malformed, Parcel, read_more};
 use crate::net::close::Close;
 use crate::net::endpoint::Shared;
+use crate::net::legacy::Protocol;
 use crate::net::name::Caller;
 use crate::net::places::Work;
 use crate::net::refused::Cause;
@@ -42,7 +43,7 @@ pub(in crate::net) async fn serve(
     let mut requests = Requests {
         shared,
         outbox: &outbox.0,
-        handler: service.handler(caller.clone()),
+        handler: service.handler(caller.clone(), Protocol::of(connection)),
         waiting: JoinSet::new(),
     };
     let writing = write_answers(shared, &mut sending, &outbox.0);

@@ -49,8 +49,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
         };
         let now = shared.now();
         match answer {
-            Some((Ok(found), build)) => {
-                live.outdate(|all| all.on_changes(found, build, now));
+            Some(Written::Keys { changes, active }) => {
+                live.outdate(|all| all.on_changes(changes, active, now));
                 let stalled = live.state().subscriptions.stalled_for(now);
                 if stalled < PATIENCE {
                     // A replica without room for another watch answers at once.
@@ -60,7 +60,9 @@ pub(super) async fn run(shared: Arc<Shared>) {
                     continue;
                 }
             }
-            Some((Err(SnapshotError::Collected { .. }), _)) => live.outdate(Subscriptions::on_lost),
+            Some(Written::Withheld | Written::Failed(SnapshotError::Collected { .. })) => {
+                live.outdate(Subscriptions::on_lost);
+            }
             _ if shared.have_all_stopped() => live.outdate(Subscriptions::on_lost),
             _ => {}
         }
@@ -76,11 +78,12 @@ async fn ask(shared: &Shared, replica: &Calls, poll: Poll, interest: &mut Intere
         let Ok(Response::Written(written)) = remote.counted_request(&Request::Written(poll)).await else {
             return None;
         };
-        return written;
+        return Some(written);
     }
     let (query, sieve) = interest.take(poll)?;
     let Answer::Changes(found, _) = replica.sifting(sieve).send(Call::Changes(query)).ok()?.await.ok()? else {
         return None;
     };
-    Some((found, shared.code.active()))
+    let active = shared.code.active();
+    Some(found.map_or_else(Written::Failed, |changes| Written::Keys { changes, active }))
 }

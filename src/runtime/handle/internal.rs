@@ -9,7 +9,7 @@ use plimsoll_core::thunk::meter::Figures;
 use plimsoll_engine::engine::LongRun;
 
 use super::database::Plimsoll;
-use crate::runtime::remote::wire::{Request, Response};
+use crate::runtime::remote::status::Part;
 use plimsoll_core::id::NodeId;
 
 #[doc(hidden)]
@@ -25,11 +25,7 @@ impl Plimsoll {
 
     /// For how long these nodes have run. Those that do not answer are left out.
     pub async fn uptimes_of(&self, nodes: Vec<NodeId>) -> BTreeMap<NodeId, Duration> {
-        let uptime = |response| match response {
-            Response::Uptime(uptime) => Some(uptime),
-            _ => None,
-        };
-        self.poll(nodes, || Request::Uptime, uptime).await
+        self.poll(nodes, Part::Uptime, |status| status.uptime).await
     }
 
     /// The figures of their functions, likewise. The replicas of an embedded database share theirs,
@@ -38,19 +34,11 @@ impl Plimsoll {
         let is_own = |node: &NodeId| self.shared.own.iter().any(|replica| replica.node == *node);
         let first = nodes.iter().copied().filter(is_own).min();
         nodes.retain(|node| Some(*node) == first || !is_own(node));
-        let figures = |response| match response {
-            Response::Figures(figures) => Some(figures),
-            _ => None,
-        };
-        self.poll(nodes, || Request::Figures, figures).await
+        self.poll(nodes, Part::Figures, |status| status.figures).await
     }
 
     /// The queries and dry runs that have been running for seconds, likewise.
     pub async fn long_runs_of(&self, nodes: Vec<NodeId>) -> BTreeMap<NodeId, Vec<LongRun>> {
-        let runs = |response| match response {
-            Response::LongRuns(runs) => Some(runs),
-            _ => None,
-        };
-        self.poll(nodes, || Request::LongRuns, runs).await
+        self.poll(nodes, Part::LongRuns, |status| status.long_runs).await
     }
 }

@@ -5,21 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::timeout;
 
 use super::database::Plimsoll;
-use crate::runtime::mail::calls::NotTaken;
 use crate::runtime::process::ProcessStatus;
-use crate::runtime::remote::wire::{Answered, Request, Response};
+use crate::runtime::remote::status::{NodeStatus, Part, ReplicaError, StatusQuery, StatusSource};
+use crate::runtime::remote::wire::{Request, Response};
 use plimsoll_core::id::NodeId;
 use plimsoll_core::time::Hlc;
-use plimsoll_engine::engine::{Call, CodeStatus, HealingStatus, Health, ReplicaStatus, Rollout};
+use plimsoll_engine::engine::{CodeStatus, HealingStatus, Health, ReplicaStatus, Rollout};
 use plimsoll_protocol::Reply;
 
 /// How long a node's process may take to answer. It does so without its replica.
 const PROCESS_TIMEOUT: Duration = Duration::from_secs(1);
 
-const STOPPED: &str = "it has stopped";
 const NOT_RUNNING: &str = "its replica is not running";
 
 /// All that a node says of itself.
@@ -93,81 +92,70 @@ impl Plimsoll {
     /// Asks a node for its report. The handle of a node can ask its peers too. The error says in
     /// words why there is no report within the time.
     pub async fn report_of(&self, node: NodeId, within: Duration) -> Result<NodeReport, String> {
-        let until = Instant::now() + within;
-        let ask = async |request| {
-            let response = timeout_at(until, self.request(node, request)).await;
-            response.unwrap_or_else(|_| Err(format!("timed out after {} ms", within.as_millis())))
+        let parts = [
+            Part::Replica,
+            Part::Health,
+            Part::Code,
+            Part::Process,
+            Part::Builds,
+            Part::Healing,
+        ];
+        // The rest of the time is for the answer that tells a hung replica from a dead node.
+        let replica_timeout = within - within / 4;
+        let query = StatusQuery::of(&parts).with_replica_timeout(replica_timeout);
+        let Ok(status) = timeout(within, self.request(node, Request::NodeStatus(query))).await else {
+            return Err(format!("timed out after {} ms", within.as_millis()));
         };
-        let (status, health, code, process, build, healing) = tokio::join!(
-            ask(Request::Inspect),
-            ask(Request::Health),
-            ask(Request::Code),
-            ask(Request::Process),
-            ask(Request::Builds),
-            ask(Request::Healing)
-        );
-        let mut status = match status? {
-            Response::Inspected(status) => *status,
-            Response::Reply(Reply::Refused(refusal)) => return Err(refusal.to_string()),
-            _ => return Err(NOT_RUNNING.to_owned()),
-        };
-        self.add_certificate(&mut status);
-        let (
-            Response::Health(health),
-            Response::Code(code),
-            Response::Process(process),
-            Response::Builds(rollout),
-            Response::Healing(healing),
-        ) = (health?, code?, process?, build?, healing?)
-        else {
-            return Err(NOT_RUNNING.to_owned());
-        };
-        Ok(NodeReport {
-            status,
-            health: *health,
-            code: *code,
-            process,
-            build: BuildStatus::of(&rollout),
-            healing,
-        })
+        match *status? {
+            NodeStatus {
+                replica: Some(mut replica),
+                health: Some(health),
+                code: Some(code),
+                process: Some(process),
+                builds: Some(rollout),
+                healing: Some(healing),
+                ..
+            } => {
+                self.add_certificate(&mut replica);
+                Ok(NodeReport {
+                    status: *replica,
+                    health: *health,
+                    code: *code,
+                    process,
+                    build: BuildStatus::of(&rollout),
+                    healing,
+                })
+            }
+            NodeStatus { replica_error, .. } => Err(match replica_error {
+                Some(ReplicaError::Refused(refusal)) => refusal.to_string(),
+                Some(ReplicaError::TimedOut) => format!(
+                    "its process answers, but its replica timed out after {} ms",
+                    replica_timeout.as_millis()
+                ),
+                Some(ReplicaError::Stopped | ReplicaError::Lost) | None => NOT_RUNNING.to_owned(),
+            }),
+        }
     }
 
     /// The status of the processes of these nodes. Those that do not answer are left out.
     pub async fn processes_of(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeMap<NodeId, ProcessStatus> {
-        self.poll(
-            nodes,
-            || Request::Process,
-            |response| match response {
-                Response::Process(process) => Some(process),
-                _ => None,
-            },
-        )
-        .await
+        self.poll(nodes, Part::Process, |status| status.process).await
     }
 
-    /// What `take` finds in the responses of the nodes that answer in time.
+    /// One part of the status of the nodes that answer in time. `take` picks it from a status.
     pub(super) async fn poll<T, All: FromIterator<(NodeId, T)>>(
         &self,
         nodes: impl IntoIterator<Item = NodeId>,
-        request: fn() -> Request,
-        take: fn(Response) -> Option<T>,
+        part: Part,
+        take: fn(NodeStatus) -> Option<T>,
     ) -> All {
         let ask = |node| async move {
-            Some((
-                node,
-                take(
-                    timeout(PROCESS_TIMEOUT, self.request(node, request()))
-                        .await
-                        .ok()?
-                        .ok()?,
-                )?,
-            ))
+            let asked = self.request(node, Request::status_part(part));
+            let status = timeout(PROCESS_TIMEOUT, asked).await.ok()?.ok()?;
+            Some((node, take(*status)?))
         };
-        join_all(nodes.into_iter().map(ask))
-            .await
-            .into_iter()
-            .flatten()
-            .collect()
+        let answers = join_all(nodes.into_iter().map(ask)).await;
+        answers.into_iter().flatten().collect()
     }
 
     /// The builds of these nodes. The replicas of an embedded database have none.
@@ -180,40 +168,19 @@ impl Plimsoll {
 
     /// The same for what they know of damage.
     pub async fn healing_of(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeMap<NodeId, HealingStatus> {
-        self.poll(
-            nodes,
-            || Request::Healing,
-            |response| match response {
-                Response::Healing(healing) => Some(healing),
-                _ => None,
-            },
-        )
-        .await
+        self.poll(nodes, Part::Healing, |status| status.healing).await
     }
 
     /// Has a node check all its files now, and returns how it stands before. The error says in
     /// words why it does not.
     pub async fn begin_scrub(&self, node: NodeId) -> Result<HealingStatus, String> {
-        match timeout(self.shared.deadline, self.request(node, Request::Scrub))
-            .await
-            .map_err(|_| "it does not answer")??
-        {
-            Response::Healing(healing) => Ok(healing),
-            Response::Reply(Reply::Refused(refusal)) => Err(refusal.to_string()),
-            _ => Err(NOT_RUNNING.to_owned()),
-        }
+        let asked = timeout(self.shared.deadline, self.request(node, Request::Scrub));
+        let status = asked.await.map_err(|_| "it does not answer")??;
+        status.healing.ok_or_else(|| NOT_RUNNING.to_owned())
     }
 
     pub(super) async fn rollouts_of(&self, nodes: Vec<NodeId>) -> Vec<(NodeId, Rollout)> {
-        self.poll(
-            nodes,
-            || Request::Builds,
-            |response| match response {
-                Response::Builds(rollout) => Some(rollout),
-                _ => None,
-            },
-        )
-        .await
+        self.poll(nodes, Part::Builds, |status| status.builds).await
     }
 
     /// The latest version of a thunk that can be called here, during a deploy too.
@@ -249,36 +216,41 @@ impl Plimsoll {
         }
     }
 
-    /// Makes one of the requests of this file, in this process if the node runs here.
-    async fn request(&self, node: NodeId, request: Request) -> Result<Response, String> {
+    /// Makes a request that is answered with a status, in this process if the node runs here.
+    async fn request(&self, node: NodeId, request: Request) -> Result<Box<NodeStatus>, String> {
         let Some(own) = self.shared.own.iter().find(|replica| replica.node == node) else {
             let network = self.shared.network.as_ref();
             let remote = network.and_then(|network| network.remote(node));
             let remote = remote.ok_or("its address is not known")?;
-            return remote.request(&request).await.map_err(|why| why.to_string());
+            return match remote.request(&request).await.map_err(|why| why.to_string())? {
+                Response::NodeStatus(status) => Ok(status),
+                Response::Reply(Reply::Refused(refusal)) => Err(refusal.to_string()),
+                _ => Err(NOT_RUNNING.to_owned()),
+            };
         };
         let process = self.shared.process.get_or_init(Arc::default);
-        let call = match request {
-            Request::Inspect => Call::Inspect,
-            Request::Health => Call::Health,
-            Request::Code => Call::Code,
-            Request::Healing => return Ok(Response::Healing(own.calls.healing())),
-            Request::Scrub => return Ok(Response::Healing(own.calls.scrub())),
-            Request::Builds => return Ok(Response::Builds(self.shared.code.rollout().clone())),
+        let query = match request {
+            Request::NodeStatus(query) => query,
+            Request::Scrub => {
+                let healing = Some(own.calls.scrub());
+                return Ok(Box::new(NodeStatus {
+                    healing,
+                    ..NodeStatus::default()
+                }));
+            }
             Request::BackedUp(upto) => {
                 Arc::clone(process).on_backup(upto, self.shared.now_ms()).await;
-                return Ok(Response::Process(process.status()));
+                StatusQuery::of(&[Part::Process])
             }
-            Request::Uptime => return Ok(Response::Uptime(Duration::from_micros(self.shared.now().0))),
-            Request::Figures => return Ok(Response::Figures(self.shared.code.figures())),
-            Request::LongRuns => return Ok(Response::LongRuns(own.pool.long_runs())),
-            Request::Process => return Ok(Response::Process(process.status())),
-            other => unreachable!("{other:?} is not part of a report"),
+            other => unreachable!("{other:?} is not answered with a status"),
         };
-        match own.calls.send(call) {
-            Ok(answer) => Ok(Answered::from(answer.await.map_err(|_| STOPPED)?).response),
-            Err(NotTaken::Refused(refusal)) => Err(refusal.to_string()),
-            Err(NotTaken::Stopped) => Err(STOPPED.to_owned()),
-        }
+        let source = StatusSource {
+            replica: own,
+            calls: &own.calls,
+            code: &self.shared.code,
+            process,
+            uptime: Duration::from_micros(self.shared.now().0),
+        };
+        Ok(Box::new(source.collect(query).await))
     }
 }

@@ -29,17 +29,13 @@ pub(crate) const ADMINISTRATION: &str = "plimsoll::administration";
 /// of that kind belongs beside [`Request::Change`].
 fn needed(request: &Request) -> Role {
     match request {
-        Request::Inspect | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Role::Reader,
-        Request::Read { .. } | Request::DryRun { .. } | Request::Changes(_) | Request::Status(_) => Role::Reader,
-        Request::Trace(_) | Request::Code | Request::Health | Request::Uptime | Request::LongRuns => Role::Reader,
-        Request::Process | Request::BackedUp(_) | Request::Layout | Request::Groups | Request::Figures => Role::Reader,
-        Request::Testified { .. } | Request::LateRules | Request::AdmitsEarlierNodes => Role::Reader,
+        Request::NodeStatus(_) | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Role::Reader,
+        Request::Read { .. } | Request::Changes(_) | Request::Status(_) | Request::Trace(_) => Role::Reader,
+        Request::BackedUp(_) | Request::Layout | Request::LateRules | Request::AdmitsEarlierNodes => Role::Reader,
+        Request::Testimony | Request::Written(_) => Role::Reader,
         Request::Results(..) => Role::Node,
-        Request::Builds | Request::Healing | Request::Testimony | Request::Written(_) => Role::Reader,
-        Request::Typed(call) | Request::Ignoring(call, _) | Request::Within(call, _) if call.dry_run.is_some() => {
-            Role::Reader
-        }
-        Request::Submit { .. } | Request::Typed(_) | Request::Ignoring(..) | Request::Within(..) => Role::Writer,
+        Request::Call(call) if call.is_dry_run() => Role::Reader,
+        Request::Call(_) => Role::Writer,
         Request::Change(_) | Request::Resume(_) | Request::Scrub | Request::Place(_) => Role::Admin,
     }
 }
@@ -69,25 +65,12 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
             // Only a client that may read everything can have taken a backup.
             Request::BackedUp(_) => check_range(caller, &KeyRange::from(Key::default())),
             // These touch no keys, or are transactions.
-            Request::Submit { .. } | Request::DryRun { .. } | Request::Status(_) | Request::Change(_) => Ok(()),
-            Request::Inspect | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Ok(()),
-            Request::Trace(_) | Request::Code | Request::Health | Request::Process | Request::Results(..) => Ok(()),
-            Request::Layout | Request::Groups | Request::Resume(_) | Request::Typed(_) | Request::Builds => Ok(()),
-            Request::Healing
-            | Request::Scrub
-            | Request::Testimony
-            | Request::Ignoring(..)
-            | Request::Within(..)
-            | Request::Uptime => Ok(()),
-            Request::LongRuns
-            | Request::Figures
-            | Request::LateRules
-            | Request::AdmitsEarlierNodes
-            | Request::Place(_) => Ok(()),
+            Request::Call(_) | Request::Status(_) | Request::Trace(_) | Request::Results(..) => Ok(()),
+            Request::NodeStatus(_) | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Ok(()),
+            Request::Layout | Request::LateRules | Request::Testimony | Request::AdmitsEarlierNodes => Ok(()),
+            Request::Change(_) | Request::Resume(_) | Request::Scrub | Request::Place(_) => Ok(()),
             // The answer has only keys that the caller may read.
             Request::Written(_) => Ok(()),
-            // The request within it is checked by itself.
-            Request::Testified { .. } => Ok(()),
         };
     }
     let needed = needed(request);

@@ -12,18 +12,19 @@ use futures_util::stream::FuturesUnordered;
 use plimsoll_engine::client::quorum_read::testimony_timeout;
 use plimsoll_protocol::node::witness::Testimony;
 use tokio::sync::mpsc::Receiver;
-use tokio::sync::{Mutex, oneshot, watch};
+use tokio::sync::{Mutex, watch};
 use tokio::task::{AbortHandle, yield_now};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::codec::exchange;
 use super::common::Common;
 use super::directory::Directory;
+use super::status::Part;
 use super::typing::Typing;
-use super::wire::{Found, Request, Response, decode, encode};
-use crate::net::{Address, ClientConnection, ConnectError, Endpoint, RequestError};
+use super::wire::{ExchangeError, Found, QuorumAttempt, Request, Response, decode};
+use crate::net::{Address, ClientConnection, ConnectError, Endpoint, Protocol, RequestError};
 use plimsoll_core::codec::encode_plain;
 use plimsoll_core::id::NodeId;
-use plimsoll_core::key::Value;
 use plimsoll_core::limits::{FRAME_BYTES_MAX, REQUESTS_IN_TASK};
 use plimsoll_engine::engine::{Answer, Call, HeldBytes, ReplicaStatus, Ticket};
 use plimsoll_protocol::{Refusal, Reply};
@@ -157,11 +158,12 @@ impl Remote {
             Some(connection) => connection,
             None => Box::pin(self.connect_for(request)).await?,
         };
-        match connection.request(encode(request)).await {
-            Err(error @ (RequestError::Refused { .. } | RequestError::TooManyClients { .. })) => {
-                Err(self.turned_away(&error).await)
-            }
-            reply => self.response_of(reply.map(Bytes::from), request.is_read()),
+        match exchange(&connection, request).await {
+            Ok(response) => Ok(response),
+            Err(ExchangeError::Transport(
+                error @ (RequestError::Refused { .. } | RequestError::TooManyClients { .. }),
+            )) => Err(self.turned_away(&error).await),
+            Err(error) => Err(self.no_response(error, request.is_read())),
         }
     }
 
@@ -173,56 +175,68 @@ impl Remote {
 
     /// Asks for the node's testimony now. There is none unless it comes promptly.
     pub(crate) fn testimony(self: Arc<Self>) -> impl Future<Output = Option<Testimony>> {
-        let ((reply, answer), mut round_trip) = (oneshot::channel(), Duration::ZERO);
-        match self.checked() {
-            Some(connection) => {
-                round_trip = connection.shortest_round_trip();
-                connection.request_all([(encode(&Request::Testimony), move |answer| drop(reply.send(answer)))]);
-            }
+        let asked = self.checked().map(|connection| {
+            let patience = testimony_timeout(connection.shortest_round_trip());
+            (patience, exchange(&connection, &Request::Testimony))
+        });
+        if asked.is_none() {
             // This connects for later reads.
-            None => drop(tokio::spawn(async move {
+            drop(tokio::spawn(async move {
                 timeout(CONNECT_PATIENCE, self.connect_for(&Request::Testimony))
                     .await
                     .is_ok()
-            })),
+            }));
         }
         async move {
-            let answer = timeout(testimony_timeout(round_trip), answer).await;
-            let Ok(Response::Testimony(testimony)) = decode(&answer.ok()?.ok()?.ok()?) else {
-                return None;
-            };
-            testimony
+            let (patience, response) = asked?;
+            match timeout(patience, response).await {
+                Ok(Ok(Response::Testimony(testimony))) => testimony,
+                _ => None,
+            }
         }
     }
 
-    /// Decodes the reply to a request. `is_read` is [that](Request::is_read) of the request.
+    /// Decodes a reply in today's protocol. `is_read` is [that](Request::is_read) of the request.
     fn response_of(&self, reply: Result<Bytes, RequestError>, is_read: bool) -> Result<Response, NoResponse> {
-        let node = self.node;
-        let unreachable = |reason: String| NoResponse::Refused(Refusal::Unreachable { node, reason });
         match reply {
-            Ok(bytes) => decode(&bytes).map_err(|error| {
+            Ok(bytes) => {
+                decode(&bytes).map_err(|error| self.no_response(ExchangeError::InvalidResponse(error), is_read))
+            }
+            Err(error) => Err(self.no_response(error.into(), is_read)),
+        }
+    }
+
+    /// Decides whether the node may have seen a request that has no response.
+    fn no_response(&self, error: ExchangeError, is_read: bool) -> NoResponse {
+        let node = self.node;
+        let error = match error {
+            ExchangeError::Transport(error) => error,
+            ExchangeError::InvalidResponse(error) => {
                 tracing::error!(%node, error, "invalid response from a node; check that the versions match");
-                NoResponse::Unknown
-            }),
-            Err(RequestError::Overloaded { limit }) => Err(NoResponse::Refused(Refusal::Overloaded {
+                return NoResponse::Unknown;
+            }
+        };
+        NoResponse::Refused(match error {
+            RequestError::Overloaded { limit } => Refusal::Overloaded {
                 what: "requests are in flight on the connection".into(),
                 limit,
-            })),
-            Err(error @ (RequestError::Refused { .. } | RequestError::TooManyClients { .. })) => {
-                Err(NoResponse::Refused(self.refusal_of(&error)))
-            }
+            },
+            RequestError::Refused { .. } | RequestError::TooManyClients { .. } => self.refusal_of(&error),
             // Every other node would say the same of both errors, and a read changes nothing.
-            Err(RequestError::TooLarge { bytes, limit }) => Err(NoResponse::Refused(Refusal::TooLarge {
+            RequestError::TooLarge { bytes, limit } => Refusal::TooLarge {
                 what: format!("the request has {bytes} bytes"),
                 limit,
-            })),
-            Err(RequestError::AnswerTooLarge { .. }) if is_read => Err(NoResponse::Refused(Refusal::TooLarge {
+            },
+            RequestError::AnswerTooLarge { .. } if is_read => Refusal::TooLarge {
                 what: format!("the response exceeds the size limit of {node}"),
                 limit: FRAME_BYTES_MAX,
-            })),
-            Err(error) if error.may_have_happened() => Err(NoResponse::Unknown),
-            Err(error) => Err(unreachable(error.to_string())),
-        }
+            },
+            _ if error.may_have_happened() => return NoResponse::Unknown,
+            _ => Refusal::Unreachable {
+                node,
+                reason: error.to_string(),
+            },
+        })
     }
 
     /// The connection, if it stands and serves every request. Calls do not queue for it.
@@ -264,22 +278,24 @@ impl Remote {
         let unreachable = |reason: String| NoResponse::Refused(Refusal::Unreachable { node, reason });
         let lacks_layout = self.common.code.is_some() && self.common.layout.get().is_none();
         let layout = async {
-            let answer = lacks_layout
-                .then(|| connection.request(encode(&Request::Layout)))?
-                .await;
-            decode::<Response>(&answer.ok()?).ok()?.into_layout()
+            if !lacks_layout {
+                return None;
+            }
+            exchange(connection, &Request::Layout).await.ok()?.into_layout()
         };
-        let (answer, layout) = tokio::join!(connection.request(encode(&Request::Genesis)), layout);
-        let answer = match answer {
-            Ok(answer) => answer,
-            Err(error @ (RequestError::Refused { .. } | RequestError::TooManyClients { .. })) => {
+        let (genesis, layout) = tokio::join!(exchange(connection, &Request::Genesis), layout);
+        let found = match genesis {
+            Ok(Response::Genesis(found, _)) => found,
+            Err(ExchangeError::Transport(
+                error @ (RequestError::Refused { .. } | RequestError::TooManyClients { .. }),
+            )) => {
                 return Err(self.turned_away(&error).await);
             }
-            Err(error) => return Err(unreachable(error.to_string())),
-        };
-        let Ok(Response::Genesis(found, _)) = decode(&answer) else {
-            let why = "it did not report its cluster; check that the versions match";
-            return Err(unreachable(why.to_owned()));
+            Err(ExchangeError::Transport(error)) => return Err(unreachable(error.to_string())),
+            Ok(_) | Err(ExchangeError::InvalidResponse(_)) => {
+                let why = "it did not report its cluster; check that the versions match";
+                return Err(unreachable(why.to_owned()));
+            }
         };
         let own = *self.common.cluster.get_or_init(|| found);
         if own == found || self.connection.lock().await.was_there {
@@ -295,8 +311,7 @@ impl Remote {
             self.common
                 .on_layout(layout.ok_or_else(|| unreachable("it did not report its groups".to_owned()))?);
             if self.common.layout().is_some()
-                && let Ok(answer) = connection.request(encode(&Request::LateRules)).await
-                && let Ok(Response::LateRules(rules)) = decode(&answer)
+                && let Ok(Response::LateRules(rules)) = exchange(connection, &Request::LateRules).await
             {
                 self.common.on_late_rules(&rules);
             }
@@ -392,7 +407,8 @@ impl Remote {
         tokio::spawn(carrying).abort_handle()
     }
 
-    /// Sends calls in one write. While there is no connection, each waits for one in a task.
+    /// Sends calls in one write. While there is no connection, or only one that needs its requests
+    /// converted, each goes by itself in a task.
     fn send_all(self: &Arc<Self>, calls: impl ExactSizeIterator<Item = (Caller, Call)>) {
         let count = calls.len();
         let (connection, registry) = (self.checked(), self.common.code.as_ref().map(|code| code.current()));
@@ -400,27 +416,22 @@ impl Remote {
             self.typing.reset();
         }
         let requests = calls.filter_map(|(caller, call)| {
-            let partition = match call {
-                Call::Submit { partition, .. } => partition,
-                _ => None,
-            };
             let (mut request, ticket) = Request::of(call)?;
+            if let (Request::Call(call), Some(registry)) = (&mut request, &registry) {
+                self.typing.prepare(call, registry, caller.ignored());
+            }
+            if let Some(testifying) = caller.testifying()
+                && let Some((_, quorum)) = request.snapshot_mut()
+            {
+                let omits_entries = testifying.omits_entries;
+                *quorum = Some(QuorumAttempt { omits_entries });
+            }
             let call = UnderWay::begin(self, &request, (caller, ticket));
-            if let Some(registry) = &registry {
-                request = self.typing.typed(request, registry, None, call.caller.ignored());
-            }
-            if let Some(partition) = partition {
-                request = request.within(partition);
-            }
-            if let Some(testifying) = call.caller.testifying() {
-                request = Request::Testified {
-                    read: Value::new(encode(&request)),
-                    omits_entries: testifying.omits_entries,
-                };
-            }
             Some((request, call))
         });
-        if let Some(connection) = connection {
+        if let Some(connection) = connection
+            && connection.protocol() == Protocol::Current
+        {
             // Most requests are shorter than this.
             let (mut bytes, mut encoded) = (Vec::with_capacity(count * 96), Vec::with_capacity(count));
             requests.for_each(|(request, call)| {
@@ -451,16 +462,17 @@ impl Remote {
     /// is not known.
     pub(crate) async fn relay(
         self: &Arc<Self>,
-        request: Request,
+        mut request: Request,
         registry: &Registry,
         caller: &Caller,
     ) -> Option<Answer> {
         if self.checked().is_none() {
             self.typing.reset();
         }
-        let request = self
-            .typing
-            .typed(request, registry, Some(caller.origin()), caller.ignored());
+        if let Request::Call(call) = &mut request {
+            self.typing
+                .prepare_relay(call, registry, caller.origin(), caller.ignored());
+        }
         let _counted = Counted::begin(self);
         tokio::select! {
             response = self.request(&request) => self.answer_of(response, request.is_read()),
@@ -482,11 +494,11 @@ impl Remote {
             Ok(Response::Tried(tried)) => Some(Answer::Tried(tried, HeldBytes::default())),
             Ok(Response::Changes(changes)) => Some(Answer::Changes(changes, HeldBytes::default())),
             Ok(Response::Status(status)) => Some(Answer::Status(status)),
-            Ok(Response::Inspected(status)) => Some(Answer::Inspected(status)),
+            Ok(Response::NodeStatus(status)) => match status.into_answer() {
+                Ok(answer) => Some(answer),
+                Err(error) => self.answer_of(Ok(error.into()), is_snapshot_read),
+            },
             Ok(Response::Traced(trace)) => Some(Answer::Traced(trace)),
-            Ok(Response::Code(code)) => Some(Answer::Code(code)),
-            Ok(Response::Health(health)) => Some(Answer::Health(health)),
-            Ok(Response::Groups(loads)) => Some(Answer::Groups(loads)),
             Ok(Response::OtherSignature) => {
                 self.typing.on_other_signature();
                 // With this refusal a handle asks again at once, and holds nothing against the
@@ -499,16 +511,8 @@ impl Remote {
             // A call that changes nothing may be asked again at any replica.
             _ if is_snapshot_read => refused(self.stopped()),
             Ok(Response::Lost | Response::Directory(_) | Response::Genesis(..) | Response::Silent(_))
-            | Ok(Response::Results(_) | Response::Unfounded(_) | Response::Process(_) | Response::Layout(_))
-            | Ok(Response::AdmitsEarlierNodes(_) | Response::Builds(_) | Response::Healing(_))
-            | Ok(
-                Response::Testimony(_)
-                | Response::Written(_)
-                | Response::Uptime(_)
-                | Response::LongRuns(_)
-                | Response::Figures(_)
-                | Response::LateRules(_),
-            )
+            | Ok(Response::Results(_) | Response::Unfounded(_) | Response::Layout(_) | Response::LateRules(_))
+            | Ok(Response::AdmitsEarlierNodes(_) | Response::Testimony(_) | Response::Written(_))
             | Err(NoResponse::Unknown) => None,
         }
     }
@@ -530,10 +534,8 @@ impl Remote {
 
     /// Asks the node for its status.
     pub(crate) async fn status(&self) -> Option<ReplicaStatus> {
-        match self.request(&Request::Inspect).await {
-            Ok(Response::Inspected(status)) => Some(*status),
-            _ => None,
-        }
+        let response = self.request(&Request::status_part(Part::Replica)).await.ok()?;
+        Some(*response.into_node_status()?.replica?)
     }
 
     /// Waits until a call of the handle is under way, at any node, and the handle knows its
@@ -590,7 +592,7 @@ impl Remote {
             if received.replace(before.1) != Some(before.1) {
                 continue;
             }
-            let asked = connection.request(encode(&Request::Genesis));
+            let asked = exchange(&connection, &Request::Genesis);
             if timeout(SIGN_PATIENCE + 3 * connection.round_trip(), asked)
                 .await
                 .is_err()
@@ -615,7 +617,8 @@ impl Remote {
     /// Asks the node where the groups and their keys are now, if there are any.
     pub(crate) async fn follow_groups(&self) {
         if self.common.layout().is_some()
-            && let Ok(Response::Groups(loads)) = self.request(&Request::Groups).await
+            && let Ok(Response::NodeStatus(status)) = self.request(&Request::status_part(Part::Groups)).await
+            && let Some(loads) = status.groups
         {
             let told = loads.iter().map(|load| (load.group, load.epoch, &load.members[..]));
             self.common.on_members(told);
@@ -643,7 +646,7 @@ impl UnderWay {
             counted: Counted::begin(remote),
             ticket,
             caller,
-            is_snapshot_read: matches!(request, Request::Read { .. } | Request::DryRun { .. }),
+            is_snapshot_read: request.is_snapshot_read(),
         }
     }
 

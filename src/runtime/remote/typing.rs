@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use plimsoll_core::thunk::called::Called;
 use plimsoll_core::thunk::ignored::Ignored;
 
-use super::wire::{Request, Typed};
+use super::wire::{ArgumentForm, CallOrigin, CallRequest, Purpose, RelayedClient};
 use crate::runtime::mail::calls::Origin;
 use plimsoll_core::thunk::Registry;
 
@@ -28,51 +28,65 @@ impl Typing {
         self.needs_names.store(true, Ordering::Relaxed);
     }
 
-    /// The request in the form that the node needs. A member `relays` every call in this way.
-    pub(super) fn typed(
-        &self,
-        request: Request,
-        registry: &Registry,
-        relays: Option<&Origin>,
-        ignored: Option<&Ignored>,
-    ) -> Request {
-        let (dry_run, id, thunk, arguments) = match &request {
-            Request::Submit { id, thunk, arguments } => (None, *id, thunk, arguments),
-            Request::DryRun {
-                mode,
-                id,
-                thunk,
-                arguments,
-            } => (Some(*mode), *id, thunk, arguments),
-            _ => return request,
-        };
-        let called = Called(registry, thunk, arguments);
-        let signature = called.signature();
-        if signature.is_none() && relays.is_none() {
-            return request;
-        }
-        let signature = signature
-            .flatten()
-            .filter(|_| !self.needs_names.load(Ordering::Relaxed));
-        let named = signature.is_none().then(|| called.by_name()).flatten();
-        let client = match relays {
-            Some(Origin::Limited(caller)) => caller.client(),
-            _ => None,
-        };
-        let call = Typed {
-            dry_run,
-            id,
-            thunk: thunk.clone(),
-            arguments: named.unwrap_or_else(|| arguments.clone()),
-            signature,
-            client: client.map(|client| {
-                let scope = client.scope.clone();
-                Box::new((client.name.to_string(), scope.keys, scope.thunks))
-            }),
-        };
-        match ignored {
-            Some(ignored) => Request::Ignoring(call, Box::new(ignored.clone())),
-            None => Request::Typed(call),
+    /// Puts a client's call into the form that the node needs.
+    pub(super) fn prepare(&self, call: &mut CallRequest, registry: &Registry, ignored: Option<&Ignored>) {
+        // Only the program's own thunks have types that differ between builds.
+        if let Some(signature) = called(registry, call).signature() {
+            self.choose_form(call, registry, signature, ignored);
         }
     }
+
+    /// The same for a call that a member relays for a caller of this origin.
+    pub(super) fn prepare_relay(
+        &self,
+        call: &mut CallRequest,
+        registry: &Registry,
+        origin: &Origin,
+        ignored: Option<&Ignored>,
+    ) {
+        let signature = called(registry, call).signature().flatten();
+        self.choose_form(call, registry, signature, ignored);
+        if let Purpose::Submit { partition } = &mut call.purpose {
+            // The receiver's build may compute other keys.
+            *partition = None;
+        }
+        let client = match origin {
+            Origin::Limited(caller) => caller.client(),
+            Origin::Unlimited | Origin::Peer => None,
+        };
+        let client = client.map(|client| {
+            Box::new(RelayedClient {
+                name: client.name.to_string(),
+                keys: client.scope.keys.clone(),
+                thunks: client.scope.thunks.clone(),
+            })
+        });
+        call.origin = CallOrigin::Relayed { client };
+    }
+
+    /// `signature` is `None` for a type that cannot be compared.
+    fn choose_form(
+        &self,
+        call: &mut CallRequest,
+        registry: &Registry,
+        signature: Option<u64>,
+        ignored: Option<&Ignored>,
+    ) {
+        call.ignored = ignored.cloned().map(Box::new);
+        if let Some(signature) = signature
+            && !self.needs_names.load(Ordering::Relaxed)
+        {
+            call.form = ArgumentForm::Positional { signature };
+            return;
+        }
+        if let Some(named) = called(registry, call).by_name() {
+            call.invocation.arguments = named;
+        }
+        call.form = ArgumentForm::Named;
+    }
+}
+
+/// A call as a program with this registry reads it.
+pub(crate) fn called<'a>(registry: &'a Registry, call: &'a CallRequest) -> Called<'a> {
+    Called(registry, &call.invocation.thunk, &call.invocation.arguments)
 }

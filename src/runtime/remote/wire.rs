@@ -3,17 +3,15 @@
 //! A transaction travels as its id, its thunk and its arguments. The node computes the footprint
 //! itself, and trusts no footprint from outside.
 
-use std::time::Duration;
-
 use plimsoll_core::encoding::{Decode, Encode};
 use plimsoll_core::groups::{Layout, Rule};
 use plimsoll_core::thunk::build::Build;
-use plimsoll_core::thunk::meter::Figures;
 use plimsoll_engine::client::interest::Poll;
 use plimsoll_protocol::node::witness::Testimony;
 
 use super::directory::Directory;
-use crate::runtime::process::ProcessStatus;
+use super::status::{NodeStatus, Part, ReplicaError, StatusQuery};
+use crate::net::RequestError;
 use plimsoll_core::codec::{decode_plain, decode_value, encode_plain};
 use plimsoll_core::id::{GenesisId, GroupId, NodeId, TransactionId};
 use plimsoll_core::key::Key;
@@ -23,10 +21,7 @@ use plimsoll_core::thunk::{Registry, Resolve};
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::{ThunkId, Transaction};
 use plimsoll_engine::client;
-use plimsoll_engine::engine::{
-    Answer, Call, CodeStatus, GroupLoad, HealingStatus, Health, HeldBytes, LongRun, Page, ReplicaStatus, Rollout,
-    Ticket, Tried,
-};
+use plimsoll_engine::engine::{Answer, Call, HeldBytes, Page, Ticket, Tried};
 use plimsoll_engine::executor::{Changes, ChangesQuery, JournalCursor, JournalPage, SnapshotError, Status};
 use plimsoll_protocol::{Change, Query, ReadMode, Reply, Trace};
 
@@ -34,26 +29,19 @@ use plimsoll_protocol::{Change, Query, ReadMode, Reply, Trace};
 /// new ones are added at the end.
 #[derive(Clone, Debug, Encode, Decode)]
 pub(crate) enum Request {
-    Submit {
-        id: TransactionId,
-        thunk: ThunkId,
-        arguments: Value,
-    },
+    /// Submits a transaction, or tries a call on a snapshot.
+    Call(CallRequest),
     Read {
         mode: ReadMode,
         query: Query,
+        quorum: Option<QuorumAttempt>,
     },
     Change(Change),
+    /// Asks what the node knows of a transaction.
     Status(TransactionId),
-    Inspect,
+    NodeStatus(StatusQuery),
     /// Asks where nodes are, and tells what the caller knows. A client tells nothing.
     Directory(Directory),
-    DryRun {
-        mode: ReadMode,
-        id: TransactionId,
-        thunk: ThunkId,
-        arguments: Value,
-    },
     Changes(ChangesQuery),
     /// Asks how the cluster began.
     Genesis,
@@ -61,50 +49,21 @@ pub(crate) enum Request {
     Silent(Vec<NodeId>),
     /// Asks where the time of a transaction went.
     Trace(TransactionId),
-    /// Asks for the release and the thunks of the node.
-    Code,
     /// Asks for the journalled results above a bound, from a place on.
     Results(Hlc, JournalCursor),
-    /// Asks for the disk, the memory and the links of the node.
-    Health,
-    /// Asks for the status of the node's process.
-    Process,
-    /// Says that a backup can restore the database up to this moment. Answered like `Process`.
+    /// Says that a backup can restore the database up to this moment. Answered with
+    /// [`Part::Process`].
     BackedUp(Hlc),
     /// Asks which nodes hold which keys.
     Layout,
-    /// Asks for the load of each group.
-    Groups,
+    /// Allows transactions over two groups again. Answered with [`Part::Groups`] as it was before.
     Resume([GroupId; 2]),
-    Typed(Typed),
-    /// Asks for the builds of the members.
-    Builds,
-    /// Asks what the node knows of damage.
-    Healing,
-    /// Has it check all its files now. Answered like `Healing`.
+    /// Has the node check all its files now. Answered with [`Part::Healing`].
     Scrub,
     /// Asks what a snapshot must cover to be strict.
     Testimony,
     /// Asks which keys of the client's live queries are written.
     Written(Poll),
-    /// A call whose arguments have lost fields that its receiver lacks.
-    Ignoring(Typed, Box<Ignored>),
-    /// Asks for how long the node has run.
-    Uptime,
-    /// Asks which queries and dry runs have been running for seconds.
-    LongRuns,
-    /// A transaction whose first key lies in the partition with this hash.
-    Within(Typed, u64),
-    /// Asks for the calls and times of the program's functions.
-    Figures,
-    /// An attempt at a quorum read: the node testifies, and reads in its
-    /// [mode for that](plimsoll_engine::client::quorum_read::testified_mode).
-    Testified {
-        /// An encoded read or dry run. As a `Request` it could be nested without end.
-        read: Value,
-        /// Whether the node may [omit entries](plimsoll_core::table::walk::omit_entries).
-        omits_entries: bool,
-    },
     /// Asks which rules the map of the groups has got since its first layout.
     LateRules,
     /// Adds to these.
@@ -113,50 +72,126 @@ pub(crate) enum Request {
     AdmitsEarlierNodes,
 }
 
-/// Those keys, and the active build.
-pub(crate) type Written = (Result<Changes, SnapshotError>, Option<Build>);
-
-/// The name, keys and thunks of a client with a scope.
-pub(crate) type RelayedClient = (String, Vec<Key>, Vec<String>);
-
-/// A transaction or dry run of a program's thunk, from a caller that may run another build.
+/// A call of a thunk or a query function, from a caller that may run another build.
 #[derive(Clone, Debug, Encode, Decode)]
-pub(crate) struct Typed {
-    /// `None` for a transaction.
-    pub(crate) dry_run: Option<ReadMode>,
+pub(crate) struct CallRequest {
     pub(crate) id: TransactionId,
+    pub(crate) invocation: Invocation,
+    pub(crate) purpose: Purpose,
+    pub(crate) form: ArgumentForm,
+    /// The fields that the arguments have lost because the sender's build lacks them. A node whose
+    /// build has one of them refuses the call.
+    pub(crate) ignored: Option<Box<Ignored>>,
+    pub(crate) origin: CallOrigin,
+}
+
+/// What is called, and with which arguments.
+#[derive(Clone, Debug, Encode, Decode)]
+pub(crate) struct Invocation {
     pub(crate) thunk: ThunkId,
     pub(crate) arguments: Value,
-    /// That of the caller's type, by which the arguments are in position; `None` if they have
-    /// names.
-    pub(crate) signature: Option<u64>,
-    /// The client with a scope for which a member relays it.
-    pub(crate) client: Option<Box<RelayedClient>>,
+}
+
+/// What the node does with a call.
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+pub(crate) enum Purpose {
+    Submit {
+        /// The hash of the partition of the transaction's first key, as advice for its routing.
+        partition: Option<u64>,
+    },
+    /// Evaluates the call on a snapshot, and discards its writes.
+    DryRun {
+        mode: ReadMode,
+        quorum: Option<QuorumAttempt>,
+    },
+}
+
+/// How the arguments of a call are encoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub(crate) enum ArgumentForm {
+    /// The sender has no type to compare, because the thunk is built in or not in its program.
+    Unspecified,
+    /// By position, which only a type with the same signature can read.
+    Positional { signature: u64 },
+    /// By name, which any build can read.
+    Named,
+}
+
+/// Whose call it is.
+#[derive(Clone, Debug, Encode, Decode)]
+pub(crate) enum CallOrigin {
+    /// The sender's own.
+    Direct,
+    /// That of one of the sender's callers. A node believes this only of a member.
+    Relayed {
+        /// `None` unless the receiver needs the client's scope or name.
+        client: Option<Box<RelayedClient>>,
+    },
+}
+
+/// The client for which a member relays a call, and its scope.
+#[derive(Clone, Debug, Encode, Decode)]
+pub(crate) struct RelayedClient {
+    pub(crate) name: String,
+    pub(crate) keys: Vec<Key>,
+    pub(crate) thunks: Vec<String>,
+}
+
+/// Makes a read or a dry run an attempt at a quorum read: the node testifies, and reads in its
+/// [mode for that](plimsoll_engine::client::quorum_read::testified_mode).
+#[derive(Clone, Copy, Debug, Encode, Decode)]
+pub(crate) struct QuorumAttempt {
+    /// Whether the node may [omit entries](plimsoll_core::table::walk::omit_entries).
+    pub(crate) omits_entries: bool,
+}
+
+impl CallRequest {
+    /// The sender's own call, with its arguments as they are.
+    pub(crate) fn new(id: TransactionId, invocation: Invocation, purpose: Purpose) -> Self {
+        Self {
+            id,
+            invocation,
+            purpose,
+            form: ArgumentForm::Unspecified,
+            ignored: None,
+            origin: CallOrigin::Direct,
+        }
+    }
+
+    fn of(transaction: Transaction, purpose: Purpose) -> Self {
+        let invocation = Invocation {
+            thunk: transaction.thunk,
+            arguments: transaction.arguments,
+        };
+        Self::new(transaction.id, invocation, purpose)
+    }
+
+    pub(crate) fn is_dry_run(&self) -> bool {
+        matches!(self.purpose, Purpose::DryRun { .. })
+    }
 }
 
 impl Request {
+    /// Asks for one part of a node's status.
+    pub(crate) fn status_part(part: Part) -> Self {
+        Self::NodeStatus(StatusQuery::of(&[part]))
+    }
+
     /// Whether the request is about the data of a database, and not about the address or state of
     /// nodes.
     pub(crate) fn is_of_data(&self) -> bool {
-        !matches!(
-            self,
-            Self::Inspect
-                | Self::Directory(_)
-                | Self::Genesis
-                | Self::Silent(_)
-                | Self::Code
-                | Self::Health
-                | Self::Process
-                | Self::Layout
-                | Self::LateRules
-                | Self::Builds
-                | Self::Healing
-                | Self::Testimony
-                | Self::Uptime
-                | Self::LongRuns
-                | Self::Figures
-                | Self::AdmitsEarlierNodes
-        )
+        match self {
+            // The load of the groups tells how much they store, and a client routes its calls by it.
+            Self::NodeStatus(query) => query.parts().any(|part| part == Part::Groups),
+            Self::Directory(_)
+            | Self::Genesis
+            | Self::Silent(_)
+            | Self::Layout
+            | Self::LateRules
+            | Self::Testimony
+            | Self::AdmitsEarlierNodes => false,
+            _ => true,
+        }
     }
 
     /// Converts a call to the request that carries it to another process. Returns also the ticket
@@ -165,31 +200,30 @@ impl Request {
     pub(crate) fn of(call: Call) -> Option<(Self, Option<Ticket>)> {
         let request = match call {
             Call::Submit {
-                transaction, ticket, ..
+                transaction,
+                ticket,
+                partition,
             } => {
-                let request = Self::Submit {
-                    id: transaction.id,
-                    thunk: transaction.thunk,
-                    arguments: transaction.arguments,
-                };
-                return Some((request, Some(ticket)));
+                let call = CallRequest::of(transaction, Purpose::Submit { partition });
+                return Some((Self::Call(call), Some(ticket)));
             }
-            Call::Read { mode, query } => Self::Read { mode, query },
-            Call::DryRun { mode, transaction, .. } => Self::DryRun {
+            Call::DryRun { mode, transaction, .. } => {
+                Self::Call(CallRequest::of(transaction, Purpose::DryRun { mode, quorum: None }))
+            }
+            Call::Read { mode, query } => Self::Read {
                 mode,
-                id: transaction.id,
-                thunk: transaction.thunk,
-                arguments: transaction.arguments,
+                query,
+                quorum: None,
             },
             Call::Changes(query) => Self::Changes(query),
             Call::Change(change) => Self::Change(change),
             Call::Status(id) | Call::End(id) => Self::Status(id),
             Call::Silent(known) => Self::Silent(known),
             Call::Trace(id) => Self::Trace(id),
-            Call::Inspect => Self::Inspect,
-            Call::Code => Self::Code,
-            Call::Health => Self::Health,
-            Call::Groups => Self::Groups,
+            Call::Inspect => Self::status_part(Part::Replica),
+            Call::Code => Self::status_part(Part::Code),
+            Call::Health => Self::status_part(Part::Health),
+            Call::Groups => Self::status_part(Part::Groups),
             Call::Resume(groups) => Self::Resume(groups),
             Call::Place(rules) => Self::Place(rules),
             Call::Resign => return None,
@@ -197,29 +231,30 @@ impl Request {
         Some((request, None))
     }
 
-    /// Adds the partition of its first key to a transaction, if the request has room for it.
-    pub(crate) fn within(self, partition: u64) -> Self {
+    /// How a read or a dry run chooses its snapshot.
+    pub(crate) fn snapshot_mut(&mut self) -> Option<(&mut ReadMode, &mut Option<QuorumAttempt>)> {
         match self {
-            Self::Typed(call) => Self::Within(call, partition),
-            request => request,
+            Self::Read { mode, quorum, .. }
+            | Self::Call(CallRequest {
+                purpose: Purpose::DryRun { mode, quorum },
+                ..
+            }) => Some((mode, quorum)),
+            _ => None,
         }
     }
 
-    /// The mode of a read or a dry run.
-    pub(crate) fn mode_mut(&mut self) -> Option<&mut ReadMode> {
+    /// Whether this is a read or a dry run.
+    pub(crate) fn is_snapshot_read(&self) -> bool {
         match self {
-            Self::Read { mode, .. } | Self::DryRun { mode, .. } => Some(mode),
-            Self::Typed(call) | Self::Ignoring(call, _) => call.dry_run.as_mut(),
-            _ => None,
+            Self::Read { .. } => true,
+            Self::Call(call) => call.is_dry_run(),
+            _ => false,
         }
     }
 
     /// Whether the request changes nothing, and every node would answer it with as much data.
     pub(crate) fn is_read(&self) -> bool {
-        matches!(
-            self,
-            Self::Read { .. } | Self::DryRun { .. } | Self::Changes(_) | Self::Testified { .. }
-        ) || matches!(self, Self::Typed(call) | Self::Ignoring(call, _) if call.dry_run.is_some())
+        self.is_snapshot_read() || matches!(self, Self::Changes(_))
     }
 }
 
@@ -229,7 +264,7 @@ pub(crate) enum Response {
     Reply(Reply),
     Rows(Result<Page, SnapshotError>),
     Status(Status),
-    Inspected(Box<ReplicaStatus>),
+    NodeStatus(Box<NodeStatus>),
     /// Where nodes are, as far as the node knows.
     Directory(Directory),
     /// The replica had stopped before, and has not seen the request.
@@ -245,29 +280,43 @@ pub(crate) enum Response {
     /// The nodes that the node does not hear, ascending.
     Silent(Vec<NodeId>),
     Traced(Option<Trace>),
-    Code(Box<CodeStatus>),
     Results(JournalPage),
     /// The node belongs to no cluster yet, and waits to found one with these members.
     Unfounded(Vec<NodeId>),
-    Health(Box<Health>),
-    Process(ProcessStatus),
     /// The encoded layout; `None` without groups.
     Layout(Option<Value>),
-    Groups(Vec<GroupLoad>),
     /// The node's thunk has another signature, so it needs the arguments by name.
     OtherSignature,
-    Builds(Rollout),
-    Healing(HealingStatus),
     Testimony(Option<Testimony>),
-    /// `None` if the node cannot say.
-    Written(Option<Written>),
-    Uptime(Duration),
-    LongRuns(Vec<LongRun>),
-    Figures(Vec<Figures>),
+    Written(Written),
     /// A result, and what the node has testified before it read.
     Testified(Testimony, Found),
     LateRules(Vec<Rule>),
     AdmitsEarlierNodes(bool),
+}
+
+/// Which keys of a client's live queries are written.
+#[derive(Clone, Debug, Encode, Decode)]
+pub(crate) enum Written {
+    Keys {
+        changes: Changes,
+        active: Option<Build>,
+    },
+    /// The answer would name a key outside the client's scope, so all its queries must run again.
+    Withheld,
+    /// The changes cannot be read.
+    Failed(SnapshotError),
+    /// The node cannot say at present.
+    Unknown,
+}
+
+/// Why a request on a connection has no response.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ExchangeError {
+    #[error(transparent)]
+    Transport(#[from] RequestError),
+    #[error("its response is invalid ({0}); check that the versions match")]
+    InvalidResponse(String),
 }
 
 /// The result of a read or a dry run.
@@ -284,6 +333,20 @@ pub(crate) struct Answered {
 }
 
 impl Response {
+    /// A status with the parts that `fill` sets.
+    pub(crate) fn status_with(fill: impl FnOnce(&mut NodeStatus)) -> Self {
+        let mut status = Box::<NodeStatus>::default();
+        fill(&mut status);
+        Self::NodeStatus(status)
+    }
+
+    pub(crate) fn into_node_status(self) -> Option<Box<NodeStatus>> {
+        match self {
+            Self::NodeStatus(status) => Some(status),
+            _ => None,
+        }
+    }
+
     /// The layout of the cluster, or that it has no groups. Returns `None` if this says neither.
     pub(crate) fn into_layout(self) -> Option<Option<Layout>> {
         match self {
@@ -299,6 +362,16 @@ impl Response {
             Self::Rows(Ok(page)) => Self::Testified(testimony, Found::Rows(page)),
             Self::Tried(Ok((at, tried))) => Self::Testified(testimony, Found::Tried(at, tried)),
             other => other,
+        }
+    }
+}
+
+impl From<ReplicaError> for Response {
+    fn from(error: ReplicaError) -> Self {
+        match error {
+            ReplicaError::Refused(refusal) => Self::Reply(Reply::Refused(refusal)),
+            ReplicaError::Stopped => Self::Stopped,
+            ReplicaError::Lost | ReplicaError::TimedOut => Self::Lost,
         }
     }
 }
@@ -321,10 +394,9 @@ impl From<Answer> for Answered {
             Answer::Status(status) => return Response::Status(status).into(),
             Answer::Silent(nodes) => return Response::Silent(nodes).into(),
             Answer::Traced(trace) => return Response::Traced(trace).into(),
-            Answer::Inspected(status) => return Response::Inspected(status).into(),
-            Answer::Code(code) => return Response::Code(code).into(),
-            Answer::Health(health) => return Response::Health(health).into(),
-            Answer::Groups(loads) => return Response::Groups(loads).into(),
+            Answer::Inspected(_) | Answer::Code(_) | Answer::Health(_) | Answer::Groups(_) => {
+                return Response::status_with(|status| status.add_answer(answer)).into();
+            }
             // No caller elsewhere can ask for this.
             Answer::Resigned => return Response::Lost.into(),
         };

@@ -18,11 +18,12 @@ use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::{Event, ReplicaHandle};
 use crate::runtime::remote::directory::Directory;
 use crate::runtime::remote::replica::Remote;
+use crate::runtime::remote::status::Part;
 use crate::runtime::remote::wire::{Request, Response};
 use crate::runtime::threads::event_loop::EventLoop;
 use crate::runtime::time::wall;
 use plimsoll_core::id::NodeId;
-use plimsoll_engine::engine::{Answer, Call};
+use plimsoll_engine::engine::{Answer, Call, CodeStatus};
 
 /// How often a node tells each of the others where it is, and asks where others are.
 const TELL_EVERY: Duration = Duration::from_secs(4);
@@ -184,6 +185,12 @@ impl Neighbours {
         self.remote(node)?.request(request).await.ok()
     }
 
+    /// Asks another node for its release and its thunks.
+    pub(crate) async fn code_of(&self, node: NodeId) -> Option<Box<CodeStatus>> {
+        let response = self.ask(node, &Request::status_part(Part::Code)).await?;
+        response.into_node_status()?.code
+    }
+
     pub(crate) fn remote(&self, node: NodeId) -> Option<Arc<Remote>> {
         let (address, endpoint) = (self.directory().addresses().remove(&node)?, self.endpoint()?);
         let new = || {
@@ -220,10 +227,7 @@ impl Neighbours {
             let _ = replica.try_send(Event::Reachable(node));
         }
         if compares_code {
-            let hashes = match self.ask(node, &Request::Code).await {
-                Some(Response::Code(code)) => code.hashes,
-                _ => BTreeMap::new(),
-            };
+            let hashes = self.code_of(node).await.map(|code| code.hashes).unwrap_or_default();
             let _ = replica.try_send(Event::PeerCode(node, hashes));
         }
     }

@@ -11,7 +11,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use plimsoll_core::groups::steering::late_rules;
 use plimsoll_core::thunk::build::Active;
-use plimsoll_core::thunk::called::Called;
 use plimsoll_core::thunk::query::{query_call, query_id};
 use plimsoll_engine::client::interest::{Interest, Poll};
 use plimsoll_engine::engine::restores::{Marking, marking, may_restore};
@@ -21,27 +20,29 @@ use tokio::time::timeout;
 use super::serving::Served;
 use super::shares::{Client, Door, Shares};
 use crate::blocking;
-use crate::net::{AnswerBytes, Caller, Duty, Endpoint, Later, Service, weight};
+use crate::net::{AnswerBytes, Caller, Duty, Endpoint, Later, Protocol, Service, weight};
 use crate::runtime::mail::calls::Origin;
 use crate::runtime::mail::calls::{Calls, NotTaken, Respond};
 use crate::runtime::mail::inbox::Event;
 use crate::runtime::remote::allowed::{
     ADMINISTRATION, check, check_confined, check_found, check_restore, check_transaction, confined, may_read,
 };
-use crate::runtime::remote::wire::{Answered, Request, Response, admit, decode, encode, unknown_query};
-use crate::runtime::remote::wire::{RelayedClient, Typed};
+use crate::runtime::remote::codec::{decode_request, encode_response};
+use crate::runtime::remote::status::{NodeStatus, StatusQuery, StatusSource};
+use crate::runtime::remote::typing::called;
+use crate::runtime::remote::wire::{Answered, ArgumentForm, CallOrigin, CallRequest, Purpose, RelayedClient};
+use crate::runtime::remote::wire::{Request, Response, Written, admit, unknown_query};
 use plimsoll_core::id::{NodeId, TransactionId};
 use plimsoll_core::key::Value;
 use plimsoll_core::role::{self, Scope};
 use plimsoll_core::thunk::Registry;
-use plimsoll_core::thunk::ignored::Ignored;
 use plimsoll_core::time::Now;
 use plimsoll_core::transaction::{ThunkId, Transaction};
 use plimsoll_engine::engine::{Answer, Call, Intent, NotLetIn, Ticket};
-use plimsoll_engine::executor::{Changes, SnapshotError};
+use plimsoll_engine::executor::Changes;
 use plimsoll_engine::replica::Genesis;
 use plimsoll_protocol::message::Message;
-use plimsoll_protocol::{Refusal, Reply};
+use plimsoll_protocol::{ReadMode, Refusal, Reply};
 use testified::Testified;
 
 /// How long a client waits here for changes of a range, or for other silent nodes, before the
@@ -79,8 +80,8 @@ fn service(served: Arc<Served>) -> Service {
         held.is_some() && frames.try_send(Event::Frame { from, messages, held }).is_ok()
     };
     let shares = Shares::default();
-    Service::for_batches(take, move |caller| {
-        let session = Session::new(Arc::clone(&served), shares.of(&caller), (caller, false));
+    Service::for_batches(take, move |caller, protocol| {
+        let session = Session::new(Arc::clone(&served), shares.of(&caller), protocol, (caller, false));
         Box::new(move |batch| {
             let arrival = session.arrival();
             let take = |(bytes, duty)| session.take(&arrival, bytes, duty);
@@ -92,6 +93,7 @@ fn service(served: Arc<Served>) -> Service {
 /// One connection of a client or of another node.
 struct Session {
     served: Arc<Served>,
+    protocol: Protocol,
     caller: Caller,
     client: Arc<Client>,
     calls: Calls,
@@ -111,10 +113,10 @@ struct Arrival {
     active: Option<Arc<Active>>,
 }
 
-fn encoded(Answered { response, held }: Answered) -> AnswerBytes {
+fn encoded(protocol: Protocol, Answered { response, held }: Answered) -> AnswerBytes {
     match held.bytes() {
-        0 => encode(&response).into(),
-        _ => AnswerBytes::holding(encode(&response), held),
+        0 => encode_response(protocol, response).into(),
+        _ => AnswerBytes::holding(encode_response(protocol, response), held),
     }
 }
 
@@ -127,7 +129,12 @@ async fn by_size<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Sen
 }
 
 impl Session {
-    fn new(served: Arc<Served>, client: Arc<Client>, (caller, is_relayed): (Caller, bool)) -> Arc<Self> {
+    fn new(
+        served: Arc<Served>,
+        client: Arc<Client>,
+        protocol: Protocol,
+        (caller, is_relayed): (Caller, bool),
+    ) -> Arc<Self> {
         let origin = match caller.client() {
             _ if is_relayed => Origin::Peer,
             Some(client) if client.scope != Scope::default() => Origin::Limited(Arc::new(caller.clone())),
@@ -138,7 +145,7 @@ impl Session {
             .calls
             .of_client(Arc::clone(&client.share))
             .of_origin(origin);
-        let respond: Respond = Arc::new(|answer| encoded(answer.into()));
+        let respond: Respond = Arc::new(move |answer| encoded(protocol, answer.into()));
         let (counting, limited) = (calls.clone(), caller.clone());
         let kept_to_scope = move |answer| match answer {
             Answer::Settled(settlement, held) => match check_confined(&limited, &settlement) {
@@ -149,6 +156,7 @@ impl Session {
         };
         Arc::new(Self {
             served,
+            protocol,
             caller,
             client,
             calls,
@@ -163,6 +171,7 @@ impl Session {
     fn for_one(&self, calls: Calls) -> Self {
         Self {
             served: Arc::clone(&self.served),
+            protocol: self.protocol,
             caller: self.caller.clone(),
             client: Arc::clone(&self.client),
             calls,
@@ -183,73 +192,47 @@ impl Session {
 
     /// Answers a request or passes it on. Returns the rest of the work if that has to wait.
     fn take(self: &Arc<Self>, arrival: &Arrival, bytes: Bytes, duty: Duty) -> Option<Later> {
-        match decode(&bytes) {
-            Ok(Request::Testified { read, omits_entries }) => self.take_testified(arrival, &read, omits_entries, duty),
-            Ok(request) => self.take_request(arrival, request, duty),
-            Err(error) => self.dispatch(arrival, Err(Response::Malformed(error).into()), duty),
+        let mut request = match decode_request(self.protocol, &self.caller, &bytes) {
+            Ok(request) => request,
+            Err(error) => {
+                self.respond(duty, Response::Malformed(error));
+                return None;
+            }
+        };
+        match request.snapshot_mut().and_then(|(_, quorum)| *quorum) {
+            Some(attempt) => self.take_testified(arrival, request, attempt, duty),
+            None => self.take_request(arrival, request, duty),
         }
     }
 
     #[inline]
-    fn take_request(self: &Arc<Self>, arrival: &Arrival, request: Request, duty: Duty) -> Option<Later> {
-        let mut partition = None;
-        let (mut request, ignored) = match request {
-            Request::Within(call, first) => {
-                partition = Some(first);
-                (Request::Typed(call), None)
-            }
-            Request::Ignoring(call, ignored) => (Request::Typed(call), Some(ignored)),
-            request => (request, None),
-        };
-        let relayed = match (&mut request, &self.caller) {
-            (Request::Typed(call), Caller::Node(peer)) if self.served.code.rollout().members.contains_key(peer) => self
-                .relayed(call.client.take().map(|client| *client))
-                .map(Some)
-                .ok_or_else(|| Response::Stopped.into()),
-            _ => self
-                .rejection(&request)
-                .map_or(Ok(None), |response| Err(response.into())),
-        };
-        let session = match relayed {
-            Ok(ref relayed) => relayed.as_ref().unwrap_or(self),
-            Err(response) => return self.dispatch(arrival, Err(response), duty),
-        };
-        match ignored {
-            None => match session.translated(arrival, request) {
-                Ok(Request::Submit { id, thunk, arguments }) => {
-                    session.enter(arrival, (id, thunk, arguments), partition, duty)
-                }
-                request => session.dispatch(arrival, request, duty),
-            },
-            Some(ignored) => session.take_ignoring(arrival, (request, ignored.into()), duty),
+    fn take_request(self: &Arc<Self>, arrival: &Arrival, mut request: Request, duty: Duty) -> Option<Later> {
+        if let Request::Call(call) = &mut request
+            && let CallOrigin::Relayed { client } = &mut call.origin
+            && self.is_of_member()
+        {
+            // The member has checked the role of its own caller.
+            let Some(session) = self.relayed(client.take().map(|client| *client)) else {
+                self.respond(duty, Response::Stopped);
+                return None;
+            };
+            return session.dispatch(arrival, request, duty);
         }
+        if let Some(response) = self.rejection(&request) {
+            self.respond(duty, response);
+            return None;
+        }
+        self.dispatch(arrival, request, duty)
     }
 
-    /// Refuses a call that has lost a field which this build has. Otherwise the call keeps the
-    /// list, since this node may relay it.
-    fn take_ignoring(
-        &self,
-        arrival: &Arrival,
-        (request, ignored): (Request, Arc<Ignored>),
-        duty: Duty,
-    ) -> Option<Later> {
-        // Translation lets no other signature pass.
-        let has_same_type = matches!(&request, Request::Typed(call) if call.signature.is_some());
-        let request = self.translated(arrival, request).and_then(|request| {
-            let node = self.calls.node;
-            match ignored.check(&arrival.registry, has_same_type) {
-                Ok(()) => Ok(request),
-                Err(reason) => Err(self.refused(Refusal::NotAdmitted { node, reason }).into()),
-            }
-        });
-        let session = Arc::new(self.for_one(self.calls.clone().ignoring(Some(ignored))));
-        session.dispatch(arrival, request, duty)
+    fn is_of_member(&self) -> bool {
+        matches!(&self.caller, Caller::Node(peer) if self.served.code.rollout().members.contains_key(peer))
     }
 
     /// The session for a call that the member of this one relays. Its clients share its allowance.
     fn relayed(&self, client: Option<RelayedClient>) -> Option<Arc<Self>> {
         let caller = match client {
-            Some((name, keys, thunks)) => Caller::Writer(role::Client {
+            Some(RelayedClient { name, keys, thunks }) => Caller::Writer(role::Client {
                 name: name.parse().ok()?,
                 scope: Scope { keys, thunks },
             }),
@@ -258,82 +241,74 @@ impl Session {
         Some(Self::new(
             Arc::clone(&self.served),
             Arc::clone(&self.client),
+            self.protocol,
             (caller, true),
         ))
     }
 
-    /// The request with its arguments as this build has them. Admission says if that has failed.
-    fn translated(
-        &self,
-        Arrival { registry, active, .. }: &Arrival,
-        mut request: Request,
-    ) -> Result<Request, Box<Response>> {
-        if let (Request::Submit { thunk, arguments, .. } | Request::DryRun { thunk, arguments, .. }, Some(active)) =
-            (&mut request, active)
-            && let Some(arranged) = Called(registry, thunk, arguments).arranged(active)
-        {
-            *arguments = arranged;
-        }
-        let Request::Typed(call) = request else {
-            return Ok(request);
-        };
-
-        let Typed {
-            dry_run,
-            id,
-            thunk,
-            arguments,
-            signature,
-            ..
-        } = call;
-        let called = Called(registry, &thunk, &arguments);
-        let arguments = match signature {
-            Some(_) if called.signature().is_some_and(|own| own != signature) => {
-                return Err(Response::OtherSignature.into());
-            }
-            Some(_) => arguments,
-            None => called.by_position().unwrap_or(arguments),
-        };
-        Ok(match dry_run {
-            Some(mode) => Request::DryRun {
-                mode,
-                id,
-                thunk,
-                arguments,
-            },
-            None => Request::Submit { id, thunk, arguments },
-        })
-    }
-
-    fn dispatch(
-        self: &Arc<Self>,
-        arrival: &Arrival,
-        request: Result<Request, Box<Response>>,
-        duty: Duty,
-    ) -> Option<Later> {
+    #[inline]
+    fn dispatch(self: &Arc<Self>, arrival: &Arrival, request: Request, duty: Duty) -> Option<Later> {
         let call = match request {
-            Ok(Request::Submit { id, thunk, arguments }) => {
-                return self.enter(arrival, (id, thunk, arguments), None, duty);
-            }
-            Ok(Request::Read { mode, query }) => Call::Read { mode, query },
-            Ok(Request::Status(id)) => return Some(Box::pin(Arc::clone(self).look_up(id, duty))),
-            Ok(Request::Written(poll)) => return Some(Arc::clone(self).tell_written(poll, duty)),
-            Ok(Request::Testimony) => {
+            Request::Call(call) => return self.take_call(arrival, call, duty),
+            Request::Read { mode, query, .. } => Call::Read { mode, query },
+            Request::Status(id) => return Some(Box::pin(Arc::clone(self).look_up(id, duty))),
+            Request::Written(poll) => return Some(Arc::clone(self).tell_written(poll, duty)),
+            Request::Testimony => {
                 self.respond(duty, Response::Testimony(self.served.replica.testimony()));
                 return None;
             }
-            Ok(Request::Trace(id)) => Call::Trace(id),
-            Ok(Request::Code) => Call::Code,
-            Ok(Request::Health) => Call::Health,
-            Ok(Request::Groups) => Call::Groups,
-            Ok(other) => return Some(Box::pin(Arc::clone(self).answer_later(other, duty))),
-            Err(response) => {
-                self.respond(duty, *response);
-                return None;
-            }
+            Request::Trace(id) => Call::Trace(id),
+            other => return Some(Box::pin(Arc::clone(self).answer_later(other, duty))),
         };
         self.forward(call, duty, &self.respond);
         None
+    }
+
+    fn take_call(self: &Arc<Self>, arrival: &Arrival, mut call: CallRequest, duty: Duty) -> Option<Later> {
+        if let Err(response) = self.translate(arrival, &mut call) {
+            self.respond(duty, *response);
+            return None;
+        }
+        // The call keeps the list of the fields that it has lost, since this node may relay it.
+        let ignoring = call.ignored.map(|ignored| {
+            let calls = self.calls.clone().ignoring(Some(ignored.into()));
+            Arc::new(self.for_one(calls))
+        });
+        let session = ignoring.as_ref().unwrap_or(self);
+        let sent = (call.id, call.invocation.thunk, call.invocation.arguments);
+        match call.purpose {
+            Purpose::Submit { partition } => session.enter(arrival, sent, partition, duty),
+            Purpose::DryRun { mode, .. } => Some(Box::pin(Arc::clone(session).dry_run(mode, sent, duty))),
+        }
+    }
+
+    /// Gives the arguments the form that they have in this build. Arguments that cannot be read
+    /// stay as they are, and admission reports them.
+    fn translate(&self, arrival: &Arrival, call: &mut CallRequest) -> Result<(), Box<Response>> {
+        let called = called(&arrival.registry, call);
+        let translated = match call.form {
+            ArgumentForm::Unspecified => arrival.active.as_ref().and_then(|active| called.arranged(active)),
+            ArgumentForm::Named => called.by_position(),
+            ArgumentForm::Positional { signature } => {
+                if called.signature().is_some_and(|own| own != Some(signature)) {
+                    return Err(Response::OtherSignature.into());
+                }
+                None
+            }
+        };
+        if let Some(arguments) = translated {
+            call.invocation.arguments = arguments;
+        }
+
+        let has_same_type = matches!(call.form, ArgumentForm::Positional { .. });
+        if let Some(ignored) = &call.ignored
+            && let Err(reason) = ignored.check(&arrival.registry, has_same_type)
+        {
+            // The call has lost a field that this build has.
+            let node = self.calls.node;
+            return Err(self.refused(Refusal::NotAdmitted { node, reason }).into());
+        }
+        Ok(())
     }
 
     /// The response to a request that the caller may not make, or that comes before the replica has
@@ -350,7 +325,7 @@ impl Session {
     }
 
     fn respond(&self, duty: Duty, response: Response) {
-        duty.answer(encoded(response.into()));
+        duty.answer(encoded(self.protocol, response.into()));
     }
 
     fn refused(&self, refusal: Refusal) -> Response {
@@ -413,7 +388,7 @@ impl Session {
             }
             Door::Settled(settlement, permit) => {
                 let response = Response::Reply(Reply::Settled(settlement));
-                duty.answer(encoded(response.into()).with(permit));
+                duty.answer(encoded(self.protocol, response.into()).with(permit));
             }
             Door::Refused(refusal) => self.respond(duty, self.refused(refusal)),
         }
@@ -486,43 +461,90 @@ impl Session {
                 answer = async { timeout(CHANGES_PATIENCE, asked?).await.ok()?.ok() } => answer,
                 _ = superseded => None,
             };
-            let Some(Answer::Changes(mut found, held)) = answer else {
-                return self.respond(duty, Response::Written(None));
+            let Some(Answer::Changes(found, held)) = answer else {
+                return self.respond(duty, Response::Written(Written::Unknown));
             };
-            if let Ok(found) = &mut found {
-                found.changes.retain(|change| may_read(&self.caller, &change.key));
-            }
-            // An answer that ends within a large transaction names a key. Without one, all queries
-            // run again.
-            let found =
-                found.and_then(
-                    |found| match found.upto.key.as_ref().is_none_or(|key| may_read(&self.caller, key)) {
-                        true => Ok(found),
-                        false => Err(SnapshotError::Collected {
-                            at: found.upto.timestamp.hlc,
-                            oldest: found.upto.timestamp.hlc,
-                        }),
-                    },
-                );
-            let response = Response::Written(Some((found, self.served.code.active())));
-            duty.answer(encoded(Answered { response, held }));
+            let response = Response::Written(found.map_or_else(Written::Failed, |changes| self.visible(changes)));
+            duty.answer(encoded(self.protocol, Answered { response, held }));
         })
+    }
+
+    /// The written keys that the caller may read.
+    fn visible(&self, mut changes: Changes) -> Written {
+        // An answer that ends within a large transaction names the key at which it ends.
+        if changes
+            .upto
+            .key
+            .as_ref()
+            .is_some_and(|key| !may_read(&self.caller, key))
+        {
+            return Written::Withheld;
+        }
+        changes.changes.retain(|change| may_read(&self.caller, &change.key));
+        let active = self.served.code.active();
+        Written::Keys { changes, active }
     }
 
     /// Answers what is known of a transaction, once the client has taken earlier outcomes.
     async fn look_up(self: Arc<Self>, id: TransactionId, duty: Duty) {
         let permit = Arc::clone(&self.client.outcomes).acquire_owned().await;
         let answered = answered(self.calls.send(Call::Status(id))).await;
-        duty.answer(encoded(answered).with(permit));
+        duty.answer(encoded(self.protocol, answered).with(permit));
     }
 
     async fn answer_later(self: Arc<Self>, request: Request, duty: Duty) {
         let (genesis, _) = self.served.started.get().expect("the request was taken");
-        let mut answered = self.answer(genesis, request).await;
+        let answered = self.answer(genesis, request).await;
+        self.send_answer(answered, duty).await;
+    }
+
+    async fn dry_run(self: Arc<Self>, mode: ReadMode, sent: Sent, duty: Duty) {
+        let session = Arc::clone(&self);
+        let bytes = sent.2.as_bytes().len();
+        let admit = move || session.admit_dry_run(&session.served.code.current(), sent);
+        let transaction = match by_size(bytes, admit).await {
+            Ok(transaction) => transaction,
+            Err(refusal) => return self.respond(duty, self.refused(refusal)),
+        };
+        let client = self.caller.client().cloned().map(Arc::new);
+        let tried = answered(self.calls.send(Call::DryRun {
+            mode,
+            transaction,
+            client,
+        }))
+        .await;
+        if let Response::Tried(Ok((_, found))) = &tried.response
+            && let Err(refusal) = check_found(&self.caller, found)
+        {
+            return self.respond(duty, self.refused(refusal));
+        }
+        self.send_answer(tried, duty).await;
+    }
+
+    async fn node_status(&self, query: StatusQuery) -> NodeStatus {
+        let served = &self.served;
+        let source = StatusSource {
+            replica: &served.replica,
+            calls: &self.calls,
+            code: &served.code,
+            process: &served.process,
+            uptime: Duration::from_micros(served.clocks.now().monotonic.0),
+        };
+        let mut status = source.collect(query).await;
+        if let Some(replica) = &mut status.replica {
+            // A replica knows nothing of the network.
+            let endpoint = served.neighbours.endpoint();
+            replica.certificate_ends_unix_s = endpoint.map(|endpoint| endpoint.validity().ends_unix_s);
+        }
+        status
+    }
+
+    async fn send_answer(&self, mut answered: Answered, duty: Duty) {
         if let Some(testified) = self.testified {
             answered = testified.complete(answered);
         }
-        by_size(answered.held.bytes(), move || duty.answer(encoded(answered))).await;
+        let protocol = self.protocol;
+        by_size(answered.held.bytes(), move || duty.answer(encoded(protocol, answered))).await;
     }
 
     async fn answer(self: &Arc<Self>, genesis: &Genesis, request: Request) -> Answered {
@@ -531,19 +553,12 @@ impl Session {
         } = &**self;
         let neighbours = &served.neighbours;
         match request {
-            Request::Typed(_)
-            | Request::Ignoring(..)
-            | Request::Within(..)
-            | Request::Submit { .. }
+            Request::Call(_)
             | Request::Read { .. }
             | Request::Status(_)
             | Request::Trace(_)
-            | Request::Code
             | Request::Testimony
-            | Request::Testified { .. }
-            | Request::Written(_)
-            | Request::Groups
-            | Request::Health => {
+            | Request::Written(_) => {
                 unreachable!("it was passed on at once")
             }
             Request::Change(change) => {
@@ -552,40 +567,7 @@ impl Session {
                 tracing::info!(target: ADMINISTRATION, %role, name, %change, response = ?response.response, "answered");
                 response
             }
-            Request::Inspect => match answered(calls.send(Call::Inspect)).await.response {
-                Response::Inspected(mut status) => {
-                    let endpoint = neighbours.endpoint();
-                    status.certificate_ends_unix_s = endpoint.map(|endpoint| endpoint.validity().ends_unix_s);
-                    Response::Inspected(status).into()
-                }
-                other => other.into(),
-            },
-            Request::DryRun {
-                mode,
-                id,
-                thunk,
-                arguments,
-            } => {
-                let (session, bytes) = (Arc::clone(self), arguments.as_bytes().len());
-                let admit = move || session.admit_dry_run(&session.served.code.current(), (id, thunk, arguments));
-                let tried = match by_size(bytes, admit).await {
-                    Ok(transaction) => {
-                        let client = caller.client().cloned().map(Arc::new);
-                        answered(calls.send(Call::DryRun {
-                            mode,
-                            transaction,
-                            client,
-                        }))
-                        .await
-                    }
-                    Err(refusal) => self.refused(refusal).into(),
-                };
-                let found = match &tried.response {
-                    Response::Tried(Ok((_, found))) => check_found(caller, found),
-                    _ => Ok(()),
-                };
-                found.map_or_else(|refusal| self.refused(refusal).into(), |()| tried)
-            }
+            Request::NodeStatus(query) => Response::NodeStatus(Box::new(self.node_status(query).await)).into(),
             Request::Changes(query) => {
                 // The caller may be gone, and changes may never come. So no place is kept for ever.
                 let upto = query.after.clone();
@@ -615,22 +597,16 @@ impl Session {
                 tracing::info!(target: ADMINISTRATION, %role, name, ?groups, "resuming groups");
                 answered(calls.send(Call::Resume(groups))).await
             }
-            Request::Healing => Response::Healing(calls.healing()).into(),
             Request::Scrub => {
                 let (role, name) = (caller.role(), caller.name());
                 tracing::info!(target: ADMINISTRATION, %role, name, "scrubbing");
-                Response::Healing(calls.scrub()).into()
+                Response::status_with(|status| status.healing = Some(calls.scrub())).into()
             }
-            Request::Builds => Response::Builds(served.code.rollout().clone()).into(),
-            Request::Uptime => Response::Uptime(Duration::from_micros(served.clocks.now().monotonic.0)).into(),
-            Request::Figures => Response::Figures(served.code.figures()).into(),
-            Request::LongRuns => Response::LongRuns(served.replica.pool.long_runs()).into(),
-            Request::Process => Response::Process(served.process.status()).into(),
             Request::BackedUp(upto) => {
                 if let Some(now_ms) = served.replica.clock.unix_millis() {
                     Arc::clone(&served.process).on_backup(upto, now_ms).await;
                 }
-                Response::Process(served.process.status()).into()
+                Response::status_with(|status| status.process = Some(served.process.status())).into()
             }
             Request::Results(above, from) => Box::pin(served.results(caller, above, from))
                 .await

@@ -37,11 +37,12 @@ pub(super) async fn ask_to_join(neighbours: &Neighbours, peer: NodeId, genesis: 
     match neighbours.ask(peer, &Request::AdmitsEarlierNodes).await? {
         Response::AdmitsEarlierNodes(true) => Some(Joining::At(Level::FLOOR)),
         Response::AdmitsEarlierNodes(false) => Some(Joining::At(first)),
-        Response::Malformed(_) => match neighbours.ask(peer, &Request::Code).await? {
-            Response::Code(code) if code.level >= Level::FLOOR => Some(Joining::At(Level::FLOOR)),
-            Response::Code(_) => Some(Joining::PeerIsOutdated),
-            _ => None,
-        },
+        Response::Malformed(_) => {
+            if neighbours.code_of(peer).await?.level < Level::FLOOR {
+                return Some(Joining::PeerIsOutdated);
+            }
+            Some(Joining::At(Level::FLOOR))
+        }
         _ => None,
     }
 }

@@ -7,8 +7,7 @@ use super::{Arrival, Session, encoded};
 use crate::net::{Duty, Later};
 use crate::runtime::mail::calls::Testifying;
 use crate::runtime::remote::allowed::check;
-use crate::runtime::remote::wire::{Answered, Request, Response, decode};
-use plimsoll_core::key::Value;
+use crate::runtime::remote::wire::{Answered, QuorumAttempt, Request, Response};
 use plimsoll_core::table::walk::omit_entries;
 use plimsoll_engine::client::quorum_read::testified_mode;
 use plimsoll_engine::engine::Answer;
@@ -40,30 +39,21 @@ impl Session {
     pub(super) fn take_testified(
         &self,
         arrival: &Arrival,
-        read: &Value,
-        omits_entries: bool,
+        mut request: Request,
+        QuorumAttempt { omits_entries }: QuorumAttempt,
         duty: Duty,
     ) -> Option<Later> {
         let testimony = self.served.replica.testimony();
-        let request = decode(read.as_bytes()).and_then(|mut request: Request| {
-            let mode = request
-                .mode_mut()
-                .ok_or("only a read or a dry run comes with a testimony")?;
-            *mode = testified_mode(*mode, testimony);
-            Ok(request)
-        });
-        let request = match request {
-            Ok(request) => request,
-            Err(error) => {
-                self.respond(duty, Response::Malformed(error));
-                return None;
-            }
-        };
+        let (mode, _) = request
+            .snapshot_mut()
+            .expect("only a read or a dry run is such an attempt");
+        *mode = testified_mode(*mode, testimony);
         let testified = Testified {
             testimony,
             omits_entries,
         };
-        let respond = move |answer: Answer| encoded(testified.complete(answer.into()));
+        let protocol = self.protocol;
+        let respond = move |answer: Answer| encoded(protocol, testified.complete(answer.into()));
         // A node that testifies also serves, so the engine would have nothing to add.
         if let Some(answer) = testimony.and_then(|_| self.read_at_once(&request)) {
             duty.answer(respond(answer));
@@ -79,7 +69,7 @@ impl Session {
 
     /// The answer to a read that the caller may make, if it is short, evaluated and in memory.
     fn read_at_once(&self, request: &Request) -> Option<Answer> {
-        let (Request::Read { mode, query }, Ok(())) = (request, check(&self.caller, request)) else {
+        let (Request::Read { mode, query, .. }, Ok(())) = (request, check(&self.caller, request)) else {
             return None;
         };
         self.served.started.get()?;

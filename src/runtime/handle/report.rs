@@ -19,6 +19,7 @@ use plimsoll_protocol::Reply;
 /// How long a node's process may take to answer. It does so without its replica.
 const PROCESS_TIMEOUT: Duration = Duration::from_secs(1);
 
+const STOPPED: &str = "it has stopped";
 const NOT_RUNNING: &str = "its replica is not running";
 
 /// All that a node says of itself.
@@ -132,6 +133,7 @@ impl Plimsoll {
                     "its process answers, but its replica timed out after {} ms",
                     replica_timeout.as_millis()
                 ),
+                Some(ReplicaError::Stopped | ReplicaError::Lost) if self.runs_here(node) => STOPPED.to_owned(),
                 Some(ReplicaError::Stopped | ReplicaError::Lost) | None => NOT_RUNNING.to_owned(),
             }),
         }
@@ -210,10 +212,14 @@ impl Plimsoll {
 
     /// A replica knows nothing of the network, so the node adds its certificate to its own status.
     pub(super) fn add_certificate(&self, status: &mut ReplicaStatus) {
-        let is_own = self.shared.own.iter().any(|replica| replica.node == status.node);
+        let is_own = self.runs_here(status.node);
         if let Some(network) = self.shared.network.as_ref().filter(|_| is_own) {
             status.certificate_ends_unix_s = Some(network.endpoint().validity().ends_unix_s);
         }
+    }
+
+    fn runs_here(&self, node: NodeId) -> bool {
+        self.shared.own.iter().any(|replica| replica.node == node)
     }
 
     /// Makes a request that is answered with a status, in this process if the node runs here.

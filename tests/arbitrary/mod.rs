@@ -14,7 +14,7 @@ use plimsoll_protocol::frame::Frame;
 use plimsoll_protocol::hello::{Acquaintance, Chain, Hello, Reception, Run, Unwelcome};
 use plimsoll_protocol::message::{
     Accept, Accepted, Acquainted, Append, Ask, Decided, Declaration, Declared, Fetch, Forward, Gone, HostMessage,
-    Message, Outbid, Prepare, Promise, Promised, ReadId, SnapshotChunk, SnapshotRequest,
+    Message, Outbid, Prepare, Promise, Promised, ReadId, Shortage, SnapshotChunk, SnapshotRequest,
 };
 use plimsoll_protocol::{Query, SyncMark};
 use proptest::collection::{btree_map, btree_set, vec};
@@ -315,6 +315,11 @@ fn of_hosts() -> impl Strategy<Value = HostMessage> {
         proptest::sample::select(vec![
             HostMessage::Group(giver),
             HostMessage::Started(hlc),
+            HostMessage::Shortage(giver, Some(Shortage::Disk)),
+            HostMessage::Engine {
+                incarnation: 1,
+                message: Box::new("message".into()),
+            },
             HostMessage::Inquire {
                 group: giver,
                 id,

@@ -399,6 +399,23 @@ pub enum HostMessage {
     /// A [read](HostMessage::Read) for a dry run. Its answer includes expired rows, which the
     /// maintenance of tables sees.
     Fetch(GroupId, ReadId, Box<Query>),
+    /// "My replica of this group has this shortage, or none any more." The receiver's driver takes
+    /// it out of the frame, and hands it to [`Host::on_notice`](super::host::Host::on_notice).
+    Shortage(GroupId, Option<Shortage>),
+    /// A message for the receiver's driver, which takes it out of the frame. It comes last there.
+    Engine {
+        /// Counts the sender's restarts.
+        incarnation: u64,
+        /// The message, in the driver's format.
+        message: Box<Value>,
+    },
+}
+
+/// What a replica lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+pub enum Shortage {
+    Memory,
+    Disk,
 }
 
 /// One read of one front.

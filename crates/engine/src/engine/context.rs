@@ -14,6 +14,7 @@ use super::state::damage::Damage;
 use super::state::findings::{Applied, Findings};
 use super::state::pipeline::Pipeline;
 use crate::executor::Journal;
+use crate::legacy::frames::Format;
 use crate::legacy::origin::Origin;
 use plimsoll_core::id::{GroupId, NodeId, RequestId, TransactionId};
 use plimsoll_core::record::Route;
@@ -22,6 +23,7 @@ use plimsoll_core::thunk::{Level, Registry};
 use plimsoll_core::time::{Hlc, Monotonic, Now, Timestamp};
 use plimsoll_core::transaction::Transaction;
 use plimsoll_protocol::host::{Host, HostInput, News};
+use plimsoll_protocol::message::Message;
 use plimsoll_protocol::node::Node;
 
 /// A member that has not repeated for this long that it cannot evaluate has recovered. It exceeds
@@ -250,10 +252,8 @@ impl Context {
 
     /// Sends a message to the engine of a peer, unless the node does not trust that peer.
     pub(crate) fn send<C>(&self, to: NodeId, message: impl Into<PeerMessage>, now: Now, effects: &mut Vec<Effect<C>>) {
-        let (sender, incarnation) = (self.id(), self.root.run());
         let envelope = Some(Box::new(Envelope {
-            sender,
-            incarnation,
+            incarnation: self.root.run(),
             message: message.into(),
         }));
         self.send_frame(to, |frame| frame.envelope = envelope, now, effects);
@@ -273,11 +273,24 @@ impl Context {
         }
     }
 
+    /// A frame of these messages, in the format that the cluster's level allows.
+    pub(crate) fn frame(&self, messages: Vec<Message>) -> Frame {
+        Frame {
+            messages,
+            envelope: None,
+            notices: Vec::new(),
+            format: self.frame_format(),
+        }
+    }
+
+    pub(crate) fn frame_format(&self) -> Format {
+        Format::at(self.level(), self.id())
+    }
+
     fn send_frame<C>(&self, to: NodeId, fill: impl FnOnce(&mut Frame), now: Now, effects: &mut Vec<Effect<C>>) {
         if self.root.trusts(to) {
-            let mut frame = Frame::default();
+            let mut frame = self.frame(Vec::from_iter(self.root.introduction(to, now)));
             fill(&mut frame);
-            frame.messages.extend(self.root.introduction(to, now));
             effects.push(Effect::Send { to, frame });
         }
     }

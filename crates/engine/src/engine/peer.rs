@@ -7,16 +7,18 @@
 use std::sync::Arc;
 
 use crate::executor::JournalCursor;
+use crate::legacy::frames::Format;
+use plimsoll_core::codec;
 use plimsoll_core::encoding::{Decode, Encode};
-use plimsoll_core::id::{Epoch, GroupId, NodeId};
+use plimsoll_core::id::{Epoch, GroupId};
 use plimsoll_core::thunk::build::Active;
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_protocol::host::Notice;
-use plimsoll_protocol::message::{Append, Fetch, Message};
+use plimsoll_protocol::message::{Append, Fetch, HostMessage, Message};
 use plimsoll_store::versions::mending::{RowsFound, RowsWanted};
 
 /// What one process sends to another at once. Transports convert it from and to a `Vec<Message>`.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Frame {
     /// For the protocol, in order.
     pub(crate) messages: Vec<Message>,
@@ -24,6 +26,8 @@ pub struct Frame {
     pub(crate) envelope: Option<Box<Envelope>>,
     /// What the sender's replicas lack, likewise for the engine.
     pub(crate) notices: Vec<Notice>,
+    /// How the frame is written. Every format is read alike.
+    pub(crate) format: Format,
 }
 
 impl Frame {
@@ -34,9 +38,55 @@ impl Frame {
     }
 }
 
+impl From<Vec<Message>> for Frame {
+    fn from(mut messages: Vec<Message>) -> Self {
+        Format::read(&mut messages);
+        let mut envelope = None;
+        let mut notices = Vec::new();
+        messages.retain(|message| match message {
+            Message::Host(HostMessage::Shortage(group, shortage)) => {
+                notices.push((*group, *shortage));
+                false
+            }
+            Message::Host(HostMessage::Engine { incarnation, message }) => {
+                let Ok(message) = codec::decode_plain(message.as_bytes()) else {
+                    // A later release has sent it. The protocol drops it, and counts that.
+                    return true;
+                };
+                let incarnation = *incarnation;
+                envelope = Some(Box::new(Envelope { incarnation, message }));
+                false
+            }
+            _ => true,
+        });
+        Self {
+            messages,
+            envelope,
+            notices,
+            format: Format::Current,
+        }
+    }
+}
+
+impl From<Frame> for Vec<Message> {
+    fn from(frame: Frame) -> Self {
+        let mut messages = frame.messages;
+        for (group, shortage) in frame.notices {
+            messages.push(Message::Host(HostMessage::Shortage(group, shortage)));
+        }
+        if let Some(envelope) = frame.envelope {
+            messages.push(Message::Host(HostMessage::Engine {
+                incarnation: envelope.incarnation,
+                message: Box::new(codec::plain_value(&envelope.message)),
+            }));
+        }
+        frame.format.write(&mut messages);
+        messages
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Envelope {
-    pub(crate) sender: NodeId,
     /// Counts the sender's restarts.
     pub(crate) incarnation: u64,
     pub(crate) message: PeerMessage,

@@ -24,7 +24,6 @@ use super::legacy::homes::{self, Homes};
 use super::log::durability::Durability;
 use super::messages::{Effect, Input, Prices, Question, Report, Task, Work};
 use super::observer::{Observer, show};
-use super::peer::Frame;
 use super::policy::Policy;
 use super::quota::gate::Gate;
 use super::reader::inquiry::Inquiry;
@@ -561,10 +560,7 @@ impl<C: Caller> Engine<C> {
         let now = step.now.monotonic;
         match effect {
             protocol::Effect::Send { to, messages } => {
-                let frame = Frame {
-                    messages,
-                    ..Frame::default()
-                };
+                let frame = self.cx.frame(messages);
                 step.emit(Effect::Send { to, frame });
             }
             protocol::Effect::Persist { mark, entries } => self.log.add(mark, entries),

@@ -1,20 +1,19 @@
-//! How a frame of release 0.5.0 carries a message between two engines.
+//! The messages in a frame of release 0.5.0.
 //!
-//! That release has no variant of [`Message`] for it. So the message goes last in its frame, as the
-//! answer to an inquiry of the root group at the end of time. The protocol makes no such inquiry,
-//! and a node drops an answer to none.
+//! That release has no variants of [`Message`] for a shortage or for a message between two engines.
+//! It sends both as answers to inquiries that the protocol never makes, and a node drops an answer
+//! to no inquiry. The message for the engine comes last in its frame.
 
-use crate::engine::Frame;
-use crate::engine::peer::Envelope;
-use plimsoll_core::codec;
 use plimsoll_core::id::{GroupId, NodeId, RequestId};
 use plimsoll_core::key::Value;
+use plimsoll_core::thunk::Level;
 use plimsoll_core::time::Hlc;
-use plimsoll_protocol::host::{Notice, Shortage};
-use plimsoll_protocol::message::{HostMessage, Message, ReadId};
+use plimsoll_protocol::message::{HostMessage, Message, ReadId, Shortage};
 
-/// A notice travels as the answer to this inquiry, which no front makes. So a node of level 3 drops
-/// it.
+/// From this level on, every member reads today's messages.
+const TYPED_MESSAGES: Level = Level::new(7);
+
+/// A shortage travels as the answer to this inquiry.
 const NOTICE: ReadId = ReadId {
     at: Hlc::ZERO,
     front: NodeId::new(0),
@@ -25,82 +24,91 @@ const NOTICE: ReadId = ReadId {
 /// By the first byte of that answer.
 const SHORTAGES: [Option<Shortage>; 3] = [None, Some(Shortage::Memory), Some(Shortage::Disk)];
 
-impl From<Vec<Message>> for Frame {
-    fn from(mut messages: Vec<Message>) -> Self {
-        let envelope = messages.last().and_then(envelope_in);
-        messages.pop_if(|_| envelope.is_some());
-        let mut notices = Vec::new();
-        messages.retain(|message| notice_in(message).map(|notice| notices.push(notice)).is_none());
-        Self {
-            messages,
-            envelope,
-            notices,
+/// How the messages of a frame are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Format {
+    Current,
+    /// As release 0.5.0 does, which repeats the sender in a message for the engine.
+    Level6 {
+        sender: NodeId,
+    },
+}
+
+impl Format {
+    /// The format that every member reads, as far as a sender at `level` knows.
+    pub(crate) fn at(level: Level, sender: NodeId) -> Self {
+        if level >= TYPED_MESSAGES {
+            Self::Current
+        } else {
+            Self::Level6 { sender }
         }
+    }
+
+    /// Converts today's messages to this format.
+    pub(crate) fn write(self, messages: &mut [Message]) {
+        if let Self::Level6 { sender } = self {
+            for message in messages {
+                write_level_6(message, sender);
+            }
+        }
+    }
+
+    /// Converts messages of any format to today's.
+    pub(crate) fn read(messages: &mut [Message]) {
+        messages.iter_mut().for_each(read_level_6);
     }
 }
 
-impl From<Frame> for Vec<Message> {
-    fn from(
-        Frame {
-            mut messages,
-            envelope,
-            notices,
-        }: Frame,
-    ) -> Self {
-        for (group, shortage) in notices {
-            let code = SHORTAGES
-                .iter()
-                .position(|known| *known == shortage)
-                .expect("all are listed");
-            let (id, answer) = (NOTICE, Box::new(Value::new([code as u8])));
-            messages.push(Message::Host(HostMessage::Inform { group, id, answer }));
+fn write_level_6(message: &mut Message, sender: NodeId) {
+    *message = match message {
+        Message::Host(HostMessage::Shortage(group, shortage)) => {
+            let code = SHORTAGES.iter().position(|known| known == shortage);
+            Message::Host(HostMessage::Inform {
+                group: *group,
+                id: NOTICE,
+                answer: Box::new(Value::new([code.expect("all are listed") as u8])),
+            })
         }
-        if let Some(envelope) = envelope {
-            messages.push(Message::Host(HostMessage::Inform {
-                group: GroupId::ROOT,
-                id: ReadId {
-                    at: Hlc::MAX,
-                    front: envelope.sender,
-                    run: envelope.incarnation,
-                    request: RequestId(0),
-                },
-                answer: Box::new(codec::plain_value(&envelope.message)),
-            }));
-        }
-        messages
-    }
-}
-
-fn envelope_in(message: &Message) -> Option<Box<Envelope>> {
-    match message {
-        Message::Host(HostMessage::Inform { group, id, answer }) if *group == GroupId::ROOT && id.at == Hlc::MAX => {
-            Some(Box::new(Envelope {
-                sender: id.front,
-                incarnation: id.run,
-                message: codec::decode_plain(answer.as_bytes()).ok()?,
-            }))
-        }
-        _ => None,
-    }
-}
-
-fn notice_in(message: &Message) -> Option<Notice> {
-    let Message::Host(HostMessage::Inform {
-        group,
-        id: NOTICE,
-        answer,
-    }) = message
-    else {
-        return None;
+        Message::Host(HostMessage::Engine { incarnation, message }) => Message::Host(HostMessage::Inform {
+            group: GroupId::ROOT,
+            id: ReadId {
+                at: Hlc::MAX,
+                front: sender,
+                run: *incarnation,
+                request: RequestId(0),
+            },
+            answer: std::mem::take(message),
+        }),
+        _ => return,
     };
-    let code = answer.as_bytes().first().map_or(0, |code| usize::from(*code));
-    Some((*group, SHORTAGES.get(code).copied().flatten()))
+}
+
+fn read_level_6(message: &mut Message) {
+    *message = match message {
+        Message::Host(HostMessage::Inform { group, id, answer }) if *id == NOTICE => {
+            let code = answer.as_bytes().first().map_or(0, |code| usize::from(*code));
+            Message::Host(HostMessage::Shortage(*group, SHORTAGES.get(code).copied().flatten()))
+        }
+        Message::Host(HostMessage::Inform { group, id, answer }) if *group == GroupId::ROOT && id.at == Hlc::MAX => {
+            Message::Host(HostMessage::Engine {
+                incarnation: id.run,
+                message: std::mem::take(answer),
+            })
+        }
+        _ => return,
+    };
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::peer::{PeerMessage, RepairMessage};
+    use crate::engine::peer::{Frame, PeerMessage, RepairMessage};
+    use plimsoll_core::codec;
+
+    fn written(mut frame: Frame, level: u32) -> Vec<Message> {
+        frame.format = Format::at(Level::new(level), NodeId::new(2));
+        frame.into()
+    }
 
     fn inform(at: Hlc, bytes: &[u8]) -> Message {
         let (front, run, request) = (NodeId::new(2), 7, RequestId(0));
@@ -126,12 +134,12 @@ mod tests {
         let frame = Frame::from(sent.clone());
         assert_eq!(frame.messages, sent[..1]);
         let envelope = frame.envelope.as_deref().expect("it was taken out");
-        assert_eq!((envelope.sender, envelope.incarnation), (NodeId::new(2), 7));
+        assert_eq!(envelope.incarnation, 7);
         let PeerMessage::Repair(GroupId::FIRST, RepairMessage::Flush(bound)) = envelope.message else {
             panic!("{envelope:?}");
         };
         assert_eq!(bound, Hlc::from_bits(9));
-        assert_eq!(Vec::from(frame), sent);
+        assert_eq!(written(frame, 6), sent);
     }
 
     #[test]
@@ -144,14 +152,28 @@ mod tests {
         let frame = Frame::from(vec![notice(2), other.clone(), notice(1), notice(0)]);
         let shortages = [Some(Shortage::Disk), Some(Shortage::Memory), None];
         assert_eq!(frame.notices, shortages.map(|shortage| (GroupId::FIRST, shortage)));
-        assert_eq!(Vec::from(frame), [other, notice(2), notice(1), notice(0)]);
+        assert_eq!(written(frame, 6), [other, notice(2), notice(1), notice(0)]);
+    }
+
+    #[test]
+    fn from_level_7_on_a_shortage_and_a_message_for_the_engine_have_variants() {
+        let mut frame = Frame::from(vec![inform(Hlc::MAX, &[4, 1, 2, 9])]);
+        frame.notices.push((GroupId::FIRST, Some(Shortage::Disk)));
+        let sent = written(frame, 7);
+        let bytes = codec::plain_value(&sent);
+        assert_eq!(bytes.as_bytes(), [2, 18, 16, 1, 1, 1, 18, 17, 7, 4, 4, 1, 2, 9]);
+
+        let frame = Frame::from(sent.clone());
+        assert!(frame.messages.is_empty() && frame.envelope.is_some());
+        assert_eq!(written(frame, 7), sent);
     }
 
     #[test]
     fn real_answers_and_messages_of_later_releases_are_left_to_the_protocol() {
         for message in [inform(Hlc::from_bits(1), &[4, 1, 2, 9]), inform(Hlc::MAX, &[200])] {
             let frame = Frame::from(vec![message.clone()]);
-            assert!(frame.envelope.is_none() && frame.messages == [message]);
+            assert!(frame.envelope.is_none());
+            assert_eq!(written(frame, 6), [message]);
         }
     }
 }

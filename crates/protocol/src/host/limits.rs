@@ -5,18 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use super::super::message::Shortage;
 use super::super::node::Node;
 use super::{Host, Step};
 use plimsoll_core::id::{GroupId, NodeId};
 use plimsoll_core::quorum::majority;
 use plimsoll_core::time::Monotonic;
-
-/// What a replica lacks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shortage {
-    Memory,
-    Disk,
-}
 
 /// What a member tells the fronts of one of its replicas: its shortage, or that it has none now.
 pub type Notice = (GroupId, Option<Shortage>);

@@ -43,7 +43,7 @@ use frames::Frames;
 use group::Group;
 use issuing::Issuing;
 use limits::Limits;
-pub use limits::{Notice, Shortage};
+pub use limits::Notice;
 use pairs::Pairs;
 use placing::Placing;
 use plimsoll_core::groups::{GroupBug, GroupMap, GroupSet, Layout};

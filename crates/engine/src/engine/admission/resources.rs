@@ -22,7 +22,7 @@ use plimsoll_core::thunk::{Delete, DeleteRange, DeleteRanges, Operation, Operati
 use plimsoll_core::time::Monotonic;
 use plimsoll_core::transaction::{ThunkId, Transaction};
 use plimsoll_protocol::Refusal;
-use plimsoll_protocol::host::Shortage;
+use plimsoll_protocol::message::Shortage;
 
 /// How long a transaction waits for memory before it is refused.
 const HELD_MAX: Duration = Duration::from_secs(2);

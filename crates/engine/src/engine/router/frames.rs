@@ -17,6 +17,7 @@ impl<C: Caller> Engine<C> {
             messages,
             envelope,
             notices,
+            ..
         } = frame;
         self.step_node(step, protocol::Input::Receive { from, messages });
         // The node has validated the sender by now.

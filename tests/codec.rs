@@ -144,7 +144,7 @@ fn assert_within_limits(frame: &Frame) {
     };
     for message in &frame.messages {
         match message {
-            Message::Append(append) => {
+            Message::Append(append) | Message::Logged(append) => {
                 let places: Vec<Hlc> = append.records.iter().map(|record| record.hlc).collect();
                 assert!(places.is_sorted_by(|a, b| a < b) && append.prev <= append.upto);
                 assert!(places.iter().all(|place| append.prev < *place && *place <= append.upto));
@@ -176,6 +176,7 @@ fn assert_within_limits(frame: &Frame) {
             }
             Message::Forward(forward) => assert_transaction(&forward.transaction),
             Message::Ask(_) | Message::Promised(_) | Message::Host(_) => {}
+            Message::LegacyFetch(_) | Message::LegacyGone(_) => {}
             Message::Fetch(_) | Message::Prepare(_) | Message::Accepted(_) | Message::Outbid(_) => {}
         }
     }
@@ -186,6 +187,7 @@ fn sample() -> Vec<u8> {
         epoch: Epoch::FIRST,
         coordinator: NodeId::new(3),
         after: Hlc::from_bits(1 << 40),
+        bytes_max: 1,
     };
     encoded(&Frame {
         cluster: ClusterId::new(5),

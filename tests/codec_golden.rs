@@ -14,7 +14,7 @@ use plimsoll_core::codec::{self, DecodeError, Kind};
 use plimsoll_core::lattice::{Digest, Row};
 use plimsoll_core::transaction::{Footprint, Record, ThunkId, Transaction};
 use plimsoll_protocol::frame::{Frame, FrameError};
-use plimsoll_protocol::message::{Append, Declaration, Declared, Fetch, Message};
+use plimsoll_protocol::message::{Append, Declaration, Declared, Message, legacy};
 
 /// The bytes of a golden file: hexadecimal digits; spaces and what follows `#` is for the reader.
 fn bytes_of(text: &str) -> Vec<u8> {
@@ -86,7 +86,7 @@ fn frame() -> Frame {
             value: 0xfeed_beef_0000_0001,
         },
     };
-    let fetch = Fetch {
+    let fetch = legacy::Fetch {
         epoch: Epoch::FIRST,
         coordinator: NodeId::MAX,
         after: Hlc::ZERO,
@@ -94,7 +94,7 @@ fn frame() -> Frame {
     Frame {
         cluster: ClusterId::new(0x00ff_eedd_ccbb_aa99_8877_6655_4433_2211),
         from: NodeId::new(255),
-        messages: vec![Message::Append(append), Message::Row(row), Message::Fetch(fetch)],
+        messages: vec![Message::Append(append), Message::Row(row), Message::LegacyFetch(fetch)],
     }
 }
 

@@ -106,10 +106,11 @@ fn row() -> impl Strategy<Value = Row> {
 }
 
 fn fetch() -> impl Strategy<Value = Fetch> {
-    (epoch(), node(), hlc()).prop_map(|(epoch, coordinator, after)| Fetch {
+    (epoch(), node(), hlc(), any::<u32>()).prop_map(|(epoch, coordinator, after, bytes_max)| Fetch {
         epoch,
         coordinator,
         after,
+        bytes_max,
     })
 }
 
@@ -270,6 +271,7 @@ fn message() -> impl Strategy<Value = Message> {
     prop_oneof![
         4 => append().prop_map(Message::Append),
         2 => row().prop_map(Message::Row),
+        1 => append().prop_map(Message::Logged),
         1 => fetch().prop_map(Message::Fetch),
         1 => (epoch(), ballot()).prop_map(|(epoch, ballot)| Message::Prepare(Prepare { epoch, ballot, skip: None })),
         1 => promise.prop_map(|(epoch, ballot, answer)| Message::Promise(Promise { epoch, ballot, answer })),

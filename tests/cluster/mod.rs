@@ -639,6 +639,7 @@ impl Cluster {
             }
             Effect::Read { request, at, .. } => self.answer(request, Answer::Read(at)),
             Effect::Reply { request, reply } => self.answer(request, Answer::Reply(reply)),
+            Effect::ServeRecords(request) => self.arrive(0, id, Input::RecordsServed { request, piece: None }),
             Effect::ServeChunk { to, epoch, request } => {
                 let bytes = self.piece(id, &request);
                 self.served.push((self.now_us, id, to));

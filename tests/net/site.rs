@@ -179,6 +179,7 @@ pub(crate) fn message(word: u64) -> Message {
         epoch: Epoch::FIRST,
         coordinator: node(1),
         after: Hlc::from_bits(word),
+        bytes_max: 0,
     })
 }
 

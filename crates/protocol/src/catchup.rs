@@ -6,7 +6,8 @@
 //! the node asks one of the others with a `Fetch`. The answer is an ordinary append. The node that
 //! was asked then relays the stream, and the row of its coordinator, for a while. So two nodes that
 //! cannot reach each other, but both reach a third one, go on with about the delay of the detour.
-//! Without the relay, every tick would cost a time-out.
+//! Without the relay, every tick would cost a time-out. Records that the other node has only in its
+//! log come one piece for each request, see `replay`.
 //!
 //! These machines do not decide which pieces exist, or how they are sent. `node` asks them what is
 //! due, and does it.
@@ -110,6 +111,15 @@ impl Lag {
                 since: now,
                 gap_from: None,
             });
+        }
+    }
+
+    /// Notes that a piece from a peer's log has extended the stream. The missing part may take many
+    /// more, so the backoff begins again with each.
+    pub(crate) fn on_replayed(&mut self, now: Monotonic) {
+        if let Some(behind) = &mut self.behind {
+            behind.since = now;
+            self.attempts = 0;
         }
     }
 

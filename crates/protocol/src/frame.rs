@@ -90,6 +90,7 @@ mod tests {
             epoch: Epoch::FIRST,
             coordinator: FROM,
             after: Hlc::from_bits(9),
+            bytes_max: 1,
         })
     }
 

@@ -22,6 +22,8 @@
 //! - [`Effect::Read`]: read the given snapshot, and answer the request. The snapshot is at or below
 //!   the evaluated bound, unless [`Input::Settled`] has named the request.
 //! - [`Effect::Reply`]: the answer to a request. Each request is answered exactly once.
+//! - [`Effect::ServeRecords`]: return [`Input::RecordsServed`], or nothing. A driver that cannot read
+//!   its log returns it without a piece.
 //! - [`Effect::ServeChunk`]: return a piece in [`Input::ChunkServed`], or nothing. If the driver
 //!   has the checkpoint that the request names, return the piece that begins at the request's
 //!   cursor. Otherwise return the first piece of another checkpoint, whose bound is flushed and
@@ -71,6 +73,7 @@ mod read;
 mod reconfiguration;
 mod recovery;
 mod refusal;
+mod replay;
 mod replication;
 mod stream;
 mod submission;
@@ -95,7 +98,7 @@ pub use acceptor::Acceptor;
 pub use change::{Change, ChangeError};
 use decree::Decree;
 use hello::{Acquaintance, Unwelcome};
-use message::{Message, SnapshotRequest};
+use message::{Append, Fetch, Message, SnapshotRequest};
 pub use placement::{NoPlacement, Placement};
 pub use planted::Bug;
 use planted::Planted;
@@ -158,6 +161,13 @@ pub enum Input {
         request: RequestId,
         /// The change.
         change: Change,
+    },
+    /// What the log has of the records that [`Effect::ServeRecords`] asked for.
+    RecordsServed {
+        /// As in the effect.
+        request: RecordsRequest,
+        /// The next piece of the stream; `None` if the peer needs a snapshot instead.
+        piece: Option<Append>,
     },
     /// A piece of a checkpoint that [`Effect::ServeChunk`] asked for.
     ChunkServed {
@@ -227,6 +237,8 @@ pub enum Effect {
         /// The answer.
         reply: Reply,
     },
+    /// Read a piece of a stream from the log, because its records are no longer in memory.
+    ServeRecords(RecordsRequest),
     /// Send a piece of a checkpoint.
     ServeChunk {
         /// The node that asked for it.
@@ -259,6 +271,20 @@ pub enum Effect {
         /// The message for its operator.
         why: String,
     },
+}
+
+/// A peer's request for records that this node has at most in its log on disk.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecordsRequest {
+    /// The peer.
+    pub to: NodeId,
+    /// What it has asked for.
+    pub fetch: Fetch,
+    /// The piece must not reach beyond this, because later records may not be durable here, or a
+    /// decree may void them (I-1). It lies above `fetch.after`.
+    pub settled_upto: Hlc,
+    /// Records at or below this are no longer in memory.
+    pub dropped_through: Hlc,
 }
 
 /// A point in the log. Later marks are greater, also than those that earlier runs have told of.

@@ -4,6 +4,8 @@
 //! says everything about itself, and a receiver can understand an answer without knowing the
 //! question.
 
+pub mod legacy;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,8 +30,8 @@ pub enum Message {
     Append(Append),
     /// How far one node has come.
     Row(Row),
-    /// A request for a piece of a stream.
-    Fetch(Fetch),
+    /// Only on the wire, see [`legacy`].
+    LegacyFetch(legacy::Fetch),
     /// A proposer asks to end the epoch.
     Prepare(Prepare),
     /// The epoch is fenced at the sender, and this is how far the sender has come.
@@ -42,8 +44,8 @@ pub enum Message {
     Outbid(Outbid),
     /// The epoch has ended with this decree.
     Decided(Decided),
-    /// The sender does not keep the requested part of the stream any more.
-    Gone(Gone),
+    /// Only on the wire, see [`legacy`].
+    LegacyGone(legacy::Gone),
     /// A request for a piece of a snapshot.
     SnapshotRequest(SnapshotRequest),
     /// A piece of a snapshot.
@@ -62,13 +64,20 @@ pub enum Message {
     Promised(Promised),
     /// A message between processes that have groups.
     Host(HostMessage),
+    /// A request for a piece of a stream.
+    Fetch(Fetch),
+    /// A piece of a stream from the sender's log on disk. Nothing follows it unless the receiver
+    /// asks again. It ends where it begins if the receiver had no capacity for records.
+    Logged(Append),
+    /// The sender does not serve the requested part of the stream, from memory or from its log.
+    Gone(Gone),
 }
 
 impl Message {
     /// The epoch to which the message belongs. For a decree, it is the epoch that the decree ends.
     pub fn epoch(&self) -> Epoch {
         match self {
-            Self::Append(append) => append.epoch,
+            Self::Append(append) | Self::Logged(append) => append.epoch,
             Self::Row(row) => row.epoch,
             Self::Fetch(fetch) => fetch.epoch,
             Self::Prepare(prepare) => prepare.epoch,
@@ -86,6 +95,8 @@ impl Message {
             Self::Forward(forward) => forward.epoch,
             Self::Ask(ask) => ask.epoch,
             Self::Promised(promised) => promised.epoch,
+            Self::LegacyFetch(fetch) => fetch.epoch,
+            Self::LegacyGone(gone) => gone.epoch,
             // It holds in every epoch.
             Self::Host(_) => Epoch::FIRST,
         }
@@ -211,9 +222,26 @@ pub struct Fetch {
     pub coordinator: NodeId,
     /// The sender holds everything up to here.
     pub after: Hlc,
+    /// How many bytes of records the sender can take from the receiver's log. A piece exceeds that
+    /// only if it has a single record. With zero, the receiver only says whether its log has them.
+    pub bytes_max: u32,
 }
 
-/// "I keep no records of this stream at or below `through`." A receiver may hold less of the
+impl Fetch {
+    /// The answer that brings no records, and says that the sender's log has them.
+    pub fn empty_piece(&self) -> Append {
+        Append {
+            epoch: self.epoch,
+            coordinator: self.coordinator,
+            prev: self.after,
+            upto: self.after,
+            ahead_ms: 0,
+            records: Vec::new(),
+        }
+    }
+}
+
+/// "I serve no records of this stream at or below `through`." A receiver may hold less of the
 /// stream, and may not have evaluated up to there. Then it needs a snapshot, and may ask the sender
 /// for it. A receiver that holds or has evaluated that much concludes nothing, because the message
 /// is old.

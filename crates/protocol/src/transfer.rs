@@ -130,6 +130,11 @@ impl Transfer {
         self.pending.is_some()
     }
 
+    /// The node that is asked for the snapshot, or has sent its last piece.
+    pub(crate) fn source(&self) -> Option<NodeId> {
+        self.pending.as_ref().map(|pending| pending.from)
+    }
+
     /// Returns whether this node waits for a piece from `from`. If so, the caller must hand the
     /// piece to the driver, and call [`Transfer::on_taken`] with the result.
     pub(crate) fn on_chunk(&mut self, from: NodeId, bytes: usize, now: Monotonic) -> bool {

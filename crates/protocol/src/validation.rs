@@ -92,7 +92,7 @@ pub enum InvalidMessage {
 /// The message breaks a rule. The error names the first one. The message must not be used.
 pub fn validate(message: &Message) -> Result<(), InvalidMessage> {
     match message {
-        Message::Append(append) => validate_append(append),
+        Message::Append(append) | Message::Logged(append) => validate_append(append),
         Message::Row(row) => validate_row(row),
         Message::Prepare(prepare) => validate_ballot(prepare.ballot),
         Message::Promise(promise) => {
@@ -109,7 +109,7 @@ pub fn validate(message: &Message) -> Result<(), InvalidMessage> {
         Message::Decided(decided) => validate_decree(&decided.decree),
         // A request for a stream may name any place in any stream, and so may the answer that the
         // part is gone.
-        Message::Fetch(_) | Message::Gone(_) => Ok(()),
+        Message::Fetch(_) | Message::Gone(_) | Message::LegacyFetch(_) | Message::LegacyGone(_) => Ok(()),
         Message::SnapshotRequest(request) => at_most(
             "bytes of a snapshot cursor",
             request.cursor.len(),

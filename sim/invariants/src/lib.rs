@@ -228,6 +228,7 @@ impl Watcher {
             | Input::Declare { .. }
             | Input::Change { .. }
             | Input::ChunkTaken(_)
+            | Input::RecordsServed { .. }
             | Input::ChunkServed { .. }
             | Input::Resign => {}
             Input::Restored { .. } => {
@@ -270,6 +271,7 @@ impl Watcher {
                 Effect::Read { request, at, .. } => self.on_read_given(place, *request, *at),
                 Effect::Reply { request, reply } => self.on_reply(place, *request, reply),
                 Effect::Persist { .. }
+                | Effect::ServeRecords(_)
                 | Effect::ServeChunk { .. }
                 | Effect::AddChunk { .. }
                 | Effect::Restore { .. }

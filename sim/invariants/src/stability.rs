@@ -108,6 +108,7 @@ impl Watcher {
         for message in messages {
             match message {
                 Message::Append(append) => self.on_append(place, append),
+                Message::Logged(piece) => self.check_piece(place, piece),
                 Message::Row(row) if row.node == self.nodes[place].id => {
                     if !std::mem::replace(is_row_seen, true) {
                         self.on_own_row(place, row);
@@ -123,6 +124,8 @@ impl Watcher {
                 | Message::Outbid(_)
                 | Message::Decided(_)
                 | Message::Gone(_)
+                | Message::LegacyFetch(_)
+                | Message::LegacyGone(_)
                 | Message::SnapshotRequest(_)
                 | Message::SnapshotChunk(_)
                 | Message::Declared(_)

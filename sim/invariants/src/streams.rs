@@ -234,6 +234,18 @@ impl Watcher {
     /// Invariant I-2: an append of its own stream is a promise. Invariant I-1: the append holds
     /// every record that was issued between its bounds.
     pub(super) fn on_append(&mut self, place: usize, append: &Append) {
+        let is_own = self.nodes[place].id == append.coordinator;
+        if is_own {
+            self.on_promised(place, append.epoch, append.upto);
+        }
+        if !is_own && self.thoroughness == Thoroughness::Cheap {
+            return;
+        }
+        self.check_piece(place, append);
+    }
+
+    /// Invariant I-1: a piece has exactly the records that were issued between its bounds.
+    pub(super) fn check_piece(&mut self, place: usize, append: &Append) {
         let Append {
             epoch,
             coordinator,
@@ -242,13 +254,6 @@ impl Watcher {
             ahead_ms: _,
             records,
         } = append;
-        let is_own = self.nodes[place].id == *coordinator;
-        if is_own {
-            self.on_promised(place, *epoch, *upto);
-        }
-        if !is_own && self.thoroughness == Thoroughness::Cheap {
-            return;
-        }
         let Some((at, stream)) = self.stream_at(*epoch, *coordinator) else {
             return;
         };

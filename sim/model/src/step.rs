@@ -285,7 +285,11 @@ fn carry_out(
         Effect::Quarantine(_) => broken.add(Invariant::Sound),
         Effect::Resigned => {}
         Effect::Halt { .. } => broken.add(Invariant::Sound),
-        Effect::ServeChunk { .. } | Effect::AddChunk { .. } | Effect::Restore { .. } | Effect::DiscardChunks => {
+        Effect::ServeRecords(_)
+        | Effect::ServeChunk { .. }
+        | Effect::AddChunk { .. }
+        | Effect::Restore { .. }
+        | Effect::DiscardChunks => {
             unreachable!("nothing is flushed here, so nothing is dropped that somebody needs")
         }
     }

@@ -272,7 +272,7 @@ impl Outside {
                     self.messages.records += append.records.len() as u64;
                 }
                 Message::Row(_) => self.messages.rows += 1,
-                Message::Fetch(_) => self.messages.fetches += 1,
+                Message::Fetch(_) | Message::LegacyFetch(_) => self.messages.fetches += 1,
                 Message::Prepare(prepare) if is_of_root => {
                     self.messages.succession += 1;
                     self.proposers.entry(prepare.epoch).or_default().insert(from);
@@ -283,7 +283,9 @@ impl Outside {
                 | Message::Accepted(_)
                 | Message::Outbid(_)
                 | Message::Decided(_) => self.messages.succession += 1,
-                Message::Gone(_)
+                Message::Logged(_)
+                | Message::Gone(_)
+                | Message::LegacyGone(_)
                 | Message::SnapshotRequest(_)
                 | Message::SnapshotChunk(_)
                 | Message::Declared(_)

@@ -267,7 +267,13 @@ fn cargo_of(message: &Message) -> Cargo {
     match message {
         Message::Append(append) if !append.records.is_empty() => Cargo::Transactions,
         Message::Forward(_) => Cargo::Transactions,
-        Message::Fetch(_) | Message::Gone(_) | Message::SnapshotRequest(_) | Message::SnapshotChunk(_) => Cargo::Repair,
+        Message::Fetch(_)
+        | Message::Logged(_)
+        | Message::Gone(_)
+        | Message::LegacyFetch(_)
+        | Message::LegacyGone(_)
+        | Message::SnapshotRequest(_)
+        | Message::SnapshotChunk(_) => Cargo::Repair,
         Message::Prepare(_) | Message::Promise(_) | Message::Accept(_) | Message::Accepted(_) | Message::Outbid(_) => {
             Cargo::Succession
         }

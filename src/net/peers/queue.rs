@@ -28,7 +28,9 @@ pub(crate) fn weight(message: &Message) -> usize {
     const SMALL_BYTES: usize = 256;
     SMALL_BYTES
         + match message {
-            Message::Append(append) => append.records.iter().map(|record| record.weight()).sum(),
+            Message::Append(append) | Message::Logged(append) => {
+                append.records.iter().map(|record| record.weight()).sum()
+            }
             Message::SnapshotChunk(chunk) => chunk.bytes.len(),
             Message::Host(HostMessage::Group(_) | HostMessage::Started(_)) => 0,
             // Contributions, outcomes and the results of reads.

@@ -215,6 +215,7 @@ mod tests {
             epoch,
             coordinator: ONE,
             after: Hlc::ZERO,
+            bytes_max: 0,
         });
         assert!(is_said_again(&[append(epoch), append(epoch)]));
         assert!(!is_said_again(&[append(epoch), fetch]), "a request");

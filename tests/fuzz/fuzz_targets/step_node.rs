@@ -80,6 +80,7 @@ impl Driven {
                         let evaluated = self.state.evaluate(&batch).expect("memory does not fail");
                         inputs.insert(0, Input::Evaluated(evaluated));
                     }
+                    Effect::ServeRecords(request) => inputs.insert(0, Input::RecordsServed { request, piece: None }),
                     Effect::AddChunk { bytes } => {
                         let taken = self.state.add(&bytes).expect("memory does not fail");
                         inputs.insert(0, Input::ChunkTaken(taken));

@@ -295,6 +295,14 @@ impl Context {
         }
     }
 
+    /// Gives the node of a group an input, within the present step of the engine.
+    pub(crate) fn tell_node(&mut self, group: GroupId, input: plimsoll_protocol::Input) {
+        self.inputs.push(match group {
+            GroupId::ROOT => HostInput::Node(input),
+            _ => HostInput::News(vec![(group, News::Node(input))]),
+        });
+    }
+
     /// Makes a replica that cannot evaluate the record at `at` continue from a peer's snapshot.
     pub(crate) fn skip_by_snapshot(&mut self, group: GroupId, at: Timestamp) {
         match group {

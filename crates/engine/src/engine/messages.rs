@@ -23,8 +23,8 @@ use plimsoll_core::thunk::{Agenda, Registry};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::ThunkId;
 use plimsoll_protocol::host::{self, News};
-use plimsoll_protocol::message::{Fetch, ReadId};
-use plimsoll_protocol::{self as protocol, Divergence, SyncMark};
+use plimsoll_protocol::message::{Append, ReadId};
+use plimsoll_protocol::{self as protocol, Divergence, RecordsRequest, SyncMark};
 use plimsoll_store::Space;
 use plimsoll_store::versions::mending::{RowsFound, RowsWanted};
 use plimsoll_store::versions::{Flush, Flushed};
@@ -263,13 +263,7 @@ pub struct ReaderRepair(pub(crate) DiskRead);
 #[derive(Debug)]
 pub(crate) enum DiskRead {
     /// Read records from the log for a peer that is catching up.
-    Records {
-        to: NodeId,
-        group: GroupId,
-        fetch: Fetch,
-        upto: Hlc,
-        bytes_max: usize,
-    },
+    Records(GroupId, RecordsRequest),
     /// Take the next step of the scrub, or with `restart` its first.
     Scrub { restart: bool },
 }
@@ -283,7 +277,7 @@ pub(crate) enum RepairEvent {
     /// A [`HealingTask`] has ended, with an answer for a peer if it had asked for rows.
     TaskDone(Option<(NodeId, GroupId, RepairMessage)>),
     /// The answer to [`DiskRead::Records`].
-    RecordsRead(NodeId, GroupId, RepairMessage),
+    RecordsRead(GroupId, RecordsRequest, Option<Append>),
     Scrubbed {
         bytes: u64,
         is_complete: bool,

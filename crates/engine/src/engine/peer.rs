@@ -14,7 +14,7 @@ use plimsoll_core::id::{Epoch, GroupId};
 use plimsoll_core::thunk::build::Active;
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_protocol::host::Notice;
-use plimsoll_protocol::message::{Append, Fetch, HostMessage, Message};
+use plimsoll_protocol::message::{Append, HostMessage, Message, legacy};
 use plimsoll_store::versions::mending::{RowsFound, RowsWanted};
 
 /// What one process sends to another at once. Transports convert it from and to a `Vec<Message>`.
@@ -193,10 +193,9 @@ pub(crate) enum RepairMessage {
     Rows(RowsRequestId, RowsFound),
     /// Asks for a flush, because an idle replica has no snapshot above this bound otherwise.
     Flush(Hlc),
-    /// Asks for at most so many bytes of a stream from the log on disk.
-    WantRecords(Fetch, u32),
-    /// `None` if the log lacks them.
-    Records(Fetch, Option<Append>),
+    /// Only for [`legacy::records`](super::legacy::records).
+    LegacyWantRecords(legacy::Fetch, u32),
+    LegacyRecords(legacy::Fetch, Option<Append>),
 }
 
 /// Tells an answer from those to earlier requests, also of earlier incarnations.

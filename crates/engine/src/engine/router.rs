@@ -21,6 +21,7 @@ use super::evaluation::watchdog::Watchdog;
 use super::inspection::{Inspection, Meters};
 use super::jobs::Jobs;
 use super::legacy::homes::{self, Homes};
+use super::legacy::records;
 use super::log::durability::Durability;
 use super::messages::{Effect, Input, Prices, Question, Report, Task, Work};
 use super::observer::{Observer, show};
@@ -463,7 +464,7 @@ impl<C: Caller> Engine<C> {
     /// Lets the parts do what is due after an input.
     fn tend_parts(&mut self, step: &mut Step<'_, C>) {
         let (now, at) = (step.now, step.now.monotonic);
-        let parts = (&*self.callers.gate, &self.admission.resources, &mut self.log);
+        let parts = (&*self.callers.gate, &mut self.log);
         if let Some(why) = self.repair.tend(&mut self.cx, parts, now, step.effects) {
             self.halt(step, why);
         }
@@ -590,6 +591,15 @@ impl<C: Caller> Engine<C> {
                     let (inquiries, answers) = (&mut self.reads.inquiries, &self.callers.answers);
                     if let Some((caller, answer)) = inquiries.on_informed((request, group), &answer, answers, now) {
                         step.answer(caller, answer);
+                    }
+                }
+                host::Task::Node(protocol::Effect::ServeRecords(request)) => {
+                    if records::are_asked_separately(cx) {
+                        cx.tell_node(group, protocol::Input::RecordsServed { request, piece: None });
+                    } else {
+                        let resources = &self.admission.resources;
+                        self.repair
+                            .serve_records(cx, resources, (group, request), step.now, step.effects);
                     }
                 }
                 task => {

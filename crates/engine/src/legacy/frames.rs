@@ -3,12 +3,15 @@
 //! That release has no variants of [`Message`] for a shortage or for a message between two engines.
 //! It sends both as answers to inquiries that the protocol never makes, and a node drops an answer
 //! to no inquiry. The message for the engine comes last in its frame.
+//!
+//! Its fetch names no capacity, and its `Gone` speaks only of memory. `engine/legacy/records.rs`
+//! answers the latter, which needs the state of the node.
 
 use plimsoll_core::id::{GroupId, NodeId, RequestId};
 use plimsoll_core::key::Value;
 use plimsoll_core::thunk::Level;
 use plimsoll_core::time::Hlc;
-use plimsoll_protocol::message::{HostMessage, Message, ReadId, Shortage};
+use plimsoll_protocol::message::{Fetch, HostMessage, Message, ReadId, Shortage, legacy};
 
 /// From this level on, every member reads today's messages.
 const TYPED_MESSAGES: Level = Level::new(7);
@@ -23,6 +26,10 @@ const NOTICE: ReadId = ReadId {
 
 /// By the first byte of that answer.
 const SHORTAGES: [Option<Shortage>; 3] = [None, Some(Shortage::Memory), Some(Shortage::Disk)];
+
+/// The capacity that is assumed for a fetch that names none. The smallest memory budget allows it
+/// for each of eight streams.
+const FETCH_BYTES: u32 = 256 << 10;
 
 /// How the messages of a frame are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,8 +66,32 @@ impl Format {
     }
 }
 
+pub(crate) fn unsized_fetch(fetch: &Fetch) -> legacy::Fetch {
+    legacy::Fetch {
+        epoch: fetch.epoch,
+        coordinator: fetch.coordinator,
+        after: fetch.after,
+    }
+}
+
+pub(crate) fn sized_fetch(fetch: &legacy::Fetch, bytes_max: u32) -> Fetch {
+    Fetch {
+        epoch: fetch.epoch,
+        coordinator: fetch.coordinator,
+        after: fetch.after,
+        bytes_max,
+    }
+}
+
 fn write_level_6(message: &mut Message, sender: NodeId) {
     *message = match message {
+        Message::Fetch(fetch) => Message::LegacyFetch(unsized_fetch(fetch)),
+        Message::Gone(gone) => Message::LegacyGone(legacy::Gone {
+            epoch: gone.epoch,
+            coordinator: gone.coordinator,
+            through: gone.through,
+        }),
+        Message::Logged(_) => unreachable!("below level 7 the log is served only on `WantRecords`"),
         Message::Host(HostMessage::Shortage(group, shortage)) => {
             let code = SHORTAGES.iter().position(|known| known == shortage);
             Message::Host(HostMessage::Inform {
@@ -85,6 +116,7 @@ fn write_level_6(message: &mut Message, sender: NodeId) {
 
 fn read_level_6(message: &mut Message) {
     *message = match message {
+        Message::LegacyFetch(fetch) => Message::Fetch(sized_fetch(fetch, FETCH_BYTES)),
         Message::Host(HostMessage::Inform { group, id, answer }) if *id == NOTICE => {
             let code = answer.as_bytes().first().map_or(0, |code| usize::from(*code));
             Message::Host(HostMessage::Shortage(*group, SHORTAGES.get(code).copied().flatten()))
@@ -104,6 +136,8 @@ mod tests {
     use super::*;
     use crate::engine::peer::{Frame, PeerMessage, RepairMessage};
     use plimsoll_core::codec;
+    use plimsoll_core::id::Epoch;
+    use plimsoll_protocol::message::Gone;
 
     fn written(mut frame: Frame, level: u32) -> Vec<Message> {
         frame.format = Format::at(Level::new(level), NodeId::new(2));
@@ -166,6 +200,27 @@ mod tests {
         let frame = Frame::from(sent.clone());
         assert!(frame.messages.is_empty() && frame.envelope.is_some());
         assert_eq!(written(frame, 7), sent);
+    }
+
+    #[test]
+    fn a_fetch_and_its_refusal_keep_their_released_bytes_below_level_7() {
+        let (epoch, coordinator) = (Epoch::new(3), NodeId::new(4));
+        let fetch = Message::Fetch(Fetch {
+            epoch,
+            coordinator,
+            after: Hlc::from_bits(5),
+            bytes_max: 6,
+        });
+        let gone = Message::Gone(Gone {
+            epoch,
+            coordinator,
+            through: Hlc::from_bits(7),
+        });
+        let at = |level| written(Frame::from(vec![fetch.clone(), gone.clone()]), level);
+        assert_eq!(codec::plain_value(&at(6)).as_bytes(), [2, 2, 3, 4, 5, 9, 3, 4, 7]);
+        assert_eq!(codec::plain_value(&at(7)).as_bytes(), [2, 19, 3, 4, 5, 6, 21, 3, 4, 7]);
+        let read = Frame::from(at(6)).messages;
+        assert!(matches!(&read[0], Message::Fetch(fetch) if fetch.bytes_max == FETCH_BYTES));
     }
 
     #[test]

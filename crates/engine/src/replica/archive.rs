@@ -6,6 +6,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use super::restatement::Restater;
 use plimsoll_core::id::{Epoch, GroupId, NodeId};
+use plimsoll_core::limits::APPEND_BYTES_MAX;
 use plimsoll_core::time::Hlc;
 use plimsoll_protocol::LogEntry;
 use plimsoll_protocol::message::{Append, Fetch};
@@ -29,6 +30,12 @@ struct Index {
     /// Records may be missing up to the floor of the last prune, and up to a group's last snapshot.
     floor: Hlc,
     covered: BTreeMap<GroupId, Hlc>,
+}
+
+impl Index {
+    fn is_complete_above(&self, group: GroupId, bound: Hlc) -> bool {
+        bound >= self.floor && self.covered.get(&group) <= Some(&bound)
+    }
 }
 
 /// Entries of one run of the log among which a stream has records, up to `last`.
@@ -113,17 +120,23 @@ impl Archive {
             .is_some_and(|shelf| shelf.damaged().is_some())
     }
 
+    /// Whether the log has every record above a bound that this node has stored for the group. This
+    /// reads no file.
+    pub(crate) fn is_complete_above(&self, group: GroupId, bound: Hlc) -> bool {
+        self.index().is_complete_above(group, bound)
+    }
+
     /// The next piece of a stream that is durably held up to `upto`; `None` if the log lacks it.
-    pub(crate) fn piece(&self, (group, fetch): (GroupId, &Fetch), upto: Hlc, bytes_max: usize) -> Option<Append> {
-        let (
-            &Fetch {
-                epoch,
-                coordinator,
-                after,
-            },
-            index,
-        ) = (fetch, self.index());
-        if after < index.floor || index.covered.get(&group) > Some(&after) {
+    pub(crate) fn piece(&self, group: GroupId, fetch: &Fetch, upto: Hlc) -> Option<Append> {
+        let Fetch {
+            epoch,
+            coordinator,
+            after,
+            bytes_max,
+        } = *fetch;
+        let bytes_max = APPEND_BYTES_MAX.min(bytes_max as usize);
+        let index = self.index();
+        if !index.is_complete_above(group, after) {
             return None;
         }
         let spans = index.streams.get(&(group, epoch, coordinator)).into_iter().flatten();

@@ -35,7 +35,9 @@ impl Frames {
     /// Adds what the node of a group sends.
     pub(super) fn add_group(&mut self, to: NodeId, group: GroupId, messages: Vec<Message>) {
         let bytes = messages.iter().map(|message| match message {
-            Message::Append(append) => append.records.iter().map(|record| record.weight()).sum(),
+            Message::Append(append) | Message::Logged(append) => {
+                append.records.iter().map(|record| record.weight()).sum()
+            }
             Message::SnapshotChunk(_) | Message::Declared(_) => plimsoll_core::codec::encoded_len(message),
             _ => 0,
         });

@@ -40,6 +40,7 @@ impl Step<'_> {
             Input::Evaluated(_)
             | Input::Resign
             | Input::Flushed(_)
+            | Input::RecordsServed { .. }
             | Input::ChunkServed { .. }
             | Input::ChunkTaken(_)
             | Input::Restored { .. } => {

@@ -49,7 +49,7 @@ impl Host {
     }
 
     /// Lets each group keep the records for which the others leave room, and at least its share.
-    pub fn bound_records(&mut self, root: &mut Node, bytes: usize, replayed_bytes: usize) {
+    pub fn bound_records(&mut self, root: &mut Node, bytes: usize, replayed_bytes: usize, fetched_bytes: usize) {
         let kept: usize = self.all(root).map(|(_, node)| node.records_bytes_kept()).sum();
         let share = bytes / self.groups.len().max(1);
         for node in self.groups.values_mut().map(|group| &mut group.node).chain([root]) {
@@ -57,6 +57,7 @@ impl Host {
             let allowance = &mut node.state.replica.allowance;
             (allowance.records_bytes, allowance.out_bytes) = (own, own / 8);
             allowance.replayed_bytes = replayed_bytes;
+            allowance.fetched_bytes = fetched_bytes;
         }
     }
 

@@ -91,7 +91,7 @@ pub enum Task {
     Answer((NodeId, GroupId), Vec<Timestamp>),
     /// Return [`News::Found`]. The executor has all records up to the snapshot.
     Read(ReadId, Query),
-    /// An effect of the group's node that concerns snapshots or a quarantine. [`Effect::Restore`]
+    /// An effect of the group's node that concerns catching up or a quarantine. [`Effect::Restore`]
     /// also drops the batches that are out.
     Node(Effect),
     /// Write a dump of the records that the group shares with another one.

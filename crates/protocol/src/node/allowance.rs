@@ -21,6 +21,8 @@ pub(crate) struct Allowance {
     /// Bytes of flushed records from which on a member that is away catches up sooner by a
     /// snapshot.
     pub(crate) replayed_bytes: usize,
+    /// Bytes of records that may be on their way from a peer's log, over all streams.
+    pub(crate) fetched_bytes: usize,
 }
 
 impl Default for Allowance {
@@ -29,6 +31,7 @@ impl Default for Allowance {
             out_bytes: usize::MAX,
             records_bytes: usize::MAX,
             replayed_bytes: usize::MAX,
+            fetched_bytes: usize::MAX,
         }
     }
 }

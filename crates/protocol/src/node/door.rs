@@ -445,8 +445,12 @@ impl GroupState {
             Message::Forward(_) | Message::Ask(_) | Message::Promised(_) => {
                 membership.is_member(from) || membership.is_coordinator(from)
             }
-            Message::Append(_) | Message::Gone(_) | Message::SnapshotChunk(_) | Message::Acquainted(_) => is_known(),
-            Message::Hello(_) | Message::Host(_) => false,
+            Message::Append(_)
+            | Message::Logged(_)
+            | Message::Gone(_)
+            | Message::SnapshotChunk(_)
+            | Message::Acquainted(_) => is_known(),
+            Message::Hello(_) | Message::Host(_) | Message::LegacyFetch(_) | Message::LegacyGone(_) => false,
         }
     }
 

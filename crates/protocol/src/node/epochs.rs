@@ -181,7 +181,10 @@ impl GroupState {
             Message::Append(_)
             | Message::Row(_)
             | Message::Fetch(_)
+            | Message::Logged(_)
             | Message::Gone(_)
+            | Message::LegacyFetch(_)
+            | Message::LegacyGone(_)
             | Message::SnapshotRequest(_)
             | Message::SnapshotChunk(_)
             | Message::Declared(_)
@@ -233,9 +236,9 @@ impl GroupState {
             return;
         }
         if let Message::Fetch(fetch) = &message
-            && let Some(gone) = self.gone(fetch)
+            && let Some(dropped_through) = self.dropped_through(fetch)
         {
-            return self.say(from, Message::Gone(gone));
+            return self.serve_from_log(from, fetch.clone(), dropped_through, effects);
         }
         if matches!(&message, Message::Append(append) if !append.records.is_empty()) && self.is_swamped() {
             return;

@@ -12,6 +12,16 @@ use plimsoll_core::id::{Epoch, NodeId};
 use plimsoll_core::time::{Hlc, Monotonic};
 
 impl Node {
+    /// How far the versions are known to be durable.
+    pub fn flushed(&self) -> Hlc {
+        self.state.flushed()
+    }
+
+    /// The other nodes that hold the data, ascending.
+    pub fn holders(&self) -> Vec<NodeId> {
+        self.state.other_members()
+    }
+
     /// This node's id.
     pub fn id(&self) -> NodeId {
         self.state.config.id

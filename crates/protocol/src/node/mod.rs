@@ -12,13 +12,13 @@
 //! The tests of whole nodes are in `tests/protocol.rs` and in the simulator.
 
 mod allowance;
-mod archived;
 mod builds;
 mod code;
 mod counters;
 mod delegation;
 mod door;
 mod epochs;
+mod fetching;
 mod fingerprint;
 mod forwards;
 mod frames;
@@ -174,6 +174,7 @@ impl GroupState {
             replica: Replica {
                 evaluation: Evaluation::new(Hlc::ZERO),
                 transfer: Transfer::default(),
+                replay: None,
                 agreement: Agreement::new(config.id, membership.members.len()),
                 quarantine: None,
                 allowance: Allowance::default(),
@@ -260,6 +261,10 @@ impl GroupState {
             self.on_acquainted(process, acquainted);
             return;
         }
+        if let Message::Logged(piece) = message {
+            self.on_logged(process, now, from, piece, effects);
+            return;
+        }
         if epoch != self.membership().epoch {
             self.on_other_epoch(process, now, from, message, effects);
             return;
@@ -273,8 +278,8 @@ impl GroupState {
             Message::Append(append) => self.on_append(process, now, from, append),
             Message::Row(row) => self.on_row(process, now, row, effects),
             Message::Fetch(fetch) => {
-                if let Some(gone) = self.gone(&fetch) {
-                    self.links.outbox.push((from, Message::Gone(gone)));
+                if let Some(dropped_through) = self.dropped_through(&fetch) {
+                    self.serve_from_log(from, fetch, dropped_through, effects);
                 } else if self.epochs.period.is_open() {
                     let period = &mut self.epochs.period;
                     period.on_fetch(from, &fetch, now.monotonic, &self.config.profile);
@@ -297,9 +302,14 @@ impl GroupState {
             Message::Forward(forward) => self.on_forward(process, now, forward),
             Message::Ask(ask) => self.on_ask(process, now, from, &ask),
             Message::Promised(promised) => self.on_promised(process, now, &promised),
-            Message::Declared(_) | Message::Acquainted(_) | Message::Hello(_) | Message::Host(_) => {
+            Message::Declared(_)
+            | Message::Acquainted(_)
+            | Message::Logged(_)
+            | Message::Hello(_)
+            | Message::Host(_) => {
                 unreachable!("taken in before")
             }
+            Message::LegacyFetch(_) | Message::LegacyGone(_) => self.count_stranger(),
         }
     }
 
@@ -562,11 +572,11 @@ impl GroupState {
             );
         }
         self.counters.retransmissions += self.links.due.len() as u64;
-        self.counters.fetches += fetches.len() as u64;
         let due = &mut self.links.due;
         due.drain(..).for_each(|peer| self.links.schedule.hurry(peer));
-        for (peer, fetch) in fetches {
-            self.say(peer, Message::Fetch(fetch));
+        self.continue_replay(now.monotonic);
+        for (holder, stream) in fetches {
+            self.on_fetch_due(process, now.monotonic, holder, stream);
         }
     }
 

@@ -10,6 +10,7 @@ use super::super::message::{Decided, Message, SnapshotChunk};
 use super::super::pacing::Schedule;
 use super::super::parking::Parking;
 use super::super::reconfiguration::Reconfiguration;
+use super::super::replay::Replay;
 use super::super::transfer::Transfer;
 use super::super::{Batch, Divergence, Effect, SyncMark};
 use super::hosted::Promises;
@@ -56,6 +57,8 @@ pub(crate) struct Replica {
     pub(super) evaluation: Evaluation,
     /// The transfer of another replica's state to this one.
     pub(super) transfer: Transfer,
+    /// The peer from whose log this replica catches up, or last did.
+    pub(super) replay: Option<Replay>,
     pub(super) agreement: Agreement,
     pub(super) quarantine: Option<Divergence>,
     pub(crate) allowance: Allowance,

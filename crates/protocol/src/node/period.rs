@@ -17,6 +17,7 @@ use super::super::delay::Delay;
 use super::super::message::{Append, Fetch, Message};
 use super::super::node_map::NodeMap;
 use super::super::recovery::Recovered;
+use super::super::replay::StreamId;
 use super::super::replication::Replication;
 use super::super::stream::Stream;
 use super::super::watermark::Watermark;
@@ -459,7 +460,7 @@ impl Period {
         profile: &Profile,
         (later, voters): (&[NodeId], Option<&BTreeSet<NodeId>>),
         hurry: &mut Vec<NodeId>,
-        fetches: &mut Vec<(NodeId, Fetch)>,
+        fetches: &mut Vec<(NodeId, StreamId)>,
     ) {
         let is_open = self.is_open();
         let decree = match &self.stage {
@@ -515,12 +516,18 @@ impl Period {
             }
             fetches.push((
                 asked,
-                Fetch {
+                StreamId {
                     epoch: self.membership.epoch,
                     coordinator: *coordinator,
-                    after,
                 },
             ));
+        }
+    }
+
+    /// Notes that a piece from a peer's log has extended the stream of `coordinator`.
+    pub(super) fn on_replayed(&mut self, coordinator: NodeId, now: Monotonic) {
+        if let Some(lag) = self.lags.get_mut(&coordinator) {
+            lag.on_replayed(now);
         }
     }
 

@@ -1,10 +1,10 @@
-//! Snapshots, as one node takes part in them: what it keeps for others, when it tells a node that
-//! records are gone, and what follows here when another replica's state was installed.
+//! Snapshots, as one node takes part in them: what it keeps for others, and what follows here
+//! when another replica's state was installed.
 //!
 //! `transfer` decides which node to ask, and when. The driver decides what a checkpoint contains.
 //! See `docs/internals/protocol.md#catching-up`, and I-14 for the limit on what a node keeps.
 
-use super::super::message::{Fetch, Gone, Message, SnapshotChunk, SnapshotRequest};
+use super::super::message::{Message, SnapshotChunk, SnapshotRequest};
 use super::super::transfer::Step;
 use super::super::{ChunkTaken, Doubt, Effect, LogEntry, Reply};
 use super::{GroupState, Process};
@@ -12,64 +12,6 @@ use plimsoll_core::id::{Epoch, NodeId};
 use plimsoll_core::time::{Hlc, Now};
 
 impl GroupState {
-    /// The answer to a fetch if this node does not keep that part of the stream any more. None if
-    /// the fetch can be served, or if this node never had the stream.
-    pub(super) fn gone(&self, fetch: &Fetch) -> Option<Gone> {
-        let (epoch, coordinator) = (fetch.epoch, fetch.coordinator);
-        let oldest = self
-            .epochs
-            .periods()
-            .next()
-            .expect("the current one at least")
-            .membership()
-            .epoch;
-        let through = if epoch < oldest {
-            self.epochs.decrees.iter().find(|decree| decree.epoch == oldest)?.start
-        } else {
-            let period = self
-                .epochs
-                .periods()
-                .find(|period| period.membership().epoch == epoch)?;
-            let dropped = period.streams().get(&coordinator)?.dropped();
-            if fetch.after >= dropped {
-                return None;
-            }
-            dropped.min(self.evaluated())
-        };
-        if !self.logs_records() {
-            // A front drops its records while the members still have them, and it has no snapshot.
-            tracing::debug!(node = %self.config.id, %epoch, "a front ignores a fetch of records that it has dropped");
-            return None;
-        }
-        Some(Gone {
-            epoch,
-            coordinator,
-            through,
-        })
-    }
-
-    /// Begins to ask for a snapshot, if this node really lacks what `from` has dropped.
-    pub(super) fn on_gone(&mut self, from: NodeId, gone: &Gone) {
-        if self.replica.quarantine.is_some() || !self.epochs.period.stores() || self.evaluated() >= gone.through {
-            return;
-        }
-        let period = self
-            .epochs
-            .periods()
-            .find(|period| period.membership().epoch == gone.epoch);
-        let lacks = period.is_some_and(|period| {
-            let cut = period.ended_by().map(|decree| decree.cut_of(gone.coordinator));
-            let stream = period.streams().get(&gone.coordinator);
-            stream.is_some_and(|stream| stream.received() < gone.through.min(cut.unwrap_or(Hlc::MAX)))
-        });
-        if lacks {
-            if !self.replica.transfer.is_pending() {
-                tracing::info!(node = %self.config.id, %from, through = %gone.through, "requesting a snapshot: peers no longer have the log records that this node needs");
-            }
-            self.replica.transfer.begin(from, gone.through);
-        }
-    }
-
     /// Has a piece of a snapshot sent to `from`, if this node has a snapshot that `from` can use.
     pub(super) fn on_snapshot_request(&mut self, from: NodeId, request: SnapshotRequest, effects: &mut Vec<Effect>) {
         let is_of_use = self.replica.quarantine.is_none() && self.flushed() > request.above;
@@ -159,6 +101,7 @@ impl GroupState {
     pub(super) fn on_restored(&mut self, process: &mut Process, bound: Hlc, effects: &mut Vec<Effect>) {
         let node = self.config.id;
         tracing::info!(%node, %bound, "resuming from a snapshot");
+        let sender = self.replica.transfer.source();
         self.replica.transfer.on_restored(bound);
         self.replica.evaluation.on_restored(bound);
         self.end_rebuild();
@@ -175,6 +118,7 @@ impl GroupState {
             let doubts = self.front.submissions.cover(bound);
             effects.extend(doubts.map(|request| Reply::Unknown(Doubt::CoveredBySnapshot { node, bound }).to(request)));
         }
+        self.replay_from(sender.expect("the transfer was under way"));
         self.raise_positions(process);
         self.links.schedule.hurry_all();
     }

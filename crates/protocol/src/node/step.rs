@@ -44,6 +44,7 @@ impl GroupState {
             Input::Settled { settlements, reads } => self.on_settled(now, settlements, &reads, effects),
             Input::Evaluated(evaluated) => self.on_evaluated(process, now, evaluated, effects),
             Input::Flushed(bound) => self.on_flushed(bound),
+            Input::RecordsServed { request, piece } => self.on_records_served(process, raw, &request, piece, effects),
             Input::ChunkTaken(taken) => self.on_chunk_taken(now, taken),
             Input::ChunkServed { to, epoch, bytes } => self.on_chunk_served(process, raw, to, epoch, bytes, effects),
             Input::Restored { bound } => self.on_restored(process, bound, effects),

@@ -169,8 +169,9 @@ impl<C> Resources<C> {
         let replayed = self.measured().stored_bytes.map_or(usize::MAX, replayed);
         cx.host.limits.unflushed_bytes = self.budget.unflushed_records_bytes();
         cx.host.limits.gathered_bytes = self.budget.answers_bytes();
+        let fetched = self.budget.in_flight_bytes() / 2;
         cx.host
-            .bound_records(&mut cx.root, self.budget.records_bytes(), replayed);
+            .bound_records(&mut cx.root, self.budget.records_bytes(), replayed, fetched);
     }
 
     pub(crate) fn on_pressure(&mut self, cx: &Context, log: &mut Durability, pressure: Pressure, now: Monotonic) {

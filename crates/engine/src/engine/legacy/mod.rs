@@ -1,3 +1,4 @@
 //! What the engine does only for a cluster that began below the floor.
 
 pub(crate) mod homes;
+pub(super) mod records;

@@ -18,7 +18,6 @@ use std::sync::Arc;
 
 use super::call::{Answer, Caller, Tried};
 use super::messages::{DiskRead, Done, Question, RepairEvent, Report};
-use super::peer::RepairMessage;
 use super::quota::ledger::{AnswerLedger, HeldBytes};
 use super::quota::share::ClientShare;
 use super::state::pages::{part_of, refused};
@@ -186,16 +185,10 @@ impl<S: ReplicaState, C: Caller> Reader<S, C> {
 
     fn read_disk(&mut self, read: DiskRead) -> RepairEvent {
         match read {
-            DiskRead::Records {
-                to,
-                group,
-                fetch,
-                upto,
-                bytes_max,
-            } => {
+            DiskRead::Records(group, request) => {
                 let archive = self.shared.pipeline().damage.archive();
-                let piece = archive.and_then(|archive| archive.piece((group, &fetch), upto, bytes_max));
-                RepairEvent::RecordsRead(to, group, RepairMessage::Records(fetch, piece))
+                let piece = archive.and_then(|archive| archive.piece(group, &request.fetch, request.settled_upto));
+                RepairEvent::RecordsRead(group, request, piece)
             }
             DiskRead::Scrub { restart } => {
                 let (bytes, is_complete) = self.scrub.step(&self.shared, restart);

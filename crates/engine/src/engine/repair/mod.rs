@@ -1,4 +1,4 @@
-//! Brings replicas back that are damaged or far behind, and helps peers with theirs.
+//! Heals damaged replicas, and helps peers whose own are damaged or far behind.
 //!
 //! See `docs/internals/storage.md#healing`. Tests: `tests/recovery/healing.rs`, and `healing` in
 //! the simulator.
@@ -17,35 +17,29 @@ use super::admission::resources::Resources;
 use super::context::Context;
 use super::log::durability::Durability;
 use super::log::writer::Write;
-use super::messages::{DiskRead, Effect, HealingTask, Question, ReaderRepair, RepairEvent, Work};
+use super::messages::{Effect, HealingTask, Question, ReaderRepair, RepairEvent, Work};
 use super::peer::{PeerMessage, RepairMessage};
 use super::quota::gate::Gate;
 use super::status::healing::HealingStatus;
 use catch_up::CatchUp;
 use healing::Healing;
 use plimsoll_core::id::{GroupId, NodeId};
-use plimsoll_core::limits::APPEND_BYTES_MAX;
 use plimsoll_core::time::{Monotonic, Now};
-use plimsoll_protocol::message::Fetch;
+use plimsoll_protocol::RecordsRequest;
 use retention::Retention;
 use scrubbing::Scrubbing;
 
 /// How often a worker that has met damage tries again.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// So many reads of the log may wait at the reader. Further requests are dropped, and repeated.
-const LOG_READS_MAX: usize = 64;
-
 #[derive(Debug, Default)]
 pub(crate) struct Repair {
     pub(crate) healing: Healing,
-    pub(crate) catch_up: CatchUp,
+    catch_up: CatchUp,
     pub(crate) retention: Retention,
     scrubbing: Scrubbing,
     /// Whether the worker has yet to say what a scrub has found.
     awaits_worker: bool,
-    /// How many reads of the log for peers the reader has not answered.
-    log_reads: usize,
     /// Whether the status that the gate shows is out of date.
     has_news: bool,
     look_at: Monotonic,
@@ -61,9 +55,7 @@ impl Repair {
     pub(crate) fn on_message<C>(
         &mut self,
         cx: &Context,
-        resources: &Resources<C>,
         (from, group, message): (NodeId, GroupId, RepairMessage),
-        now: Now,
         effects: &mut Vec<Effect<C>>,
     ) {
         let Some(node) = cx.holder(group).filter(|_| cx.damage().archive().is_some()) else {
@@ -75,50 +67,34 @@ impl Repair {
                 HealingTask::Mend(id.number, found)
             }
             RepairMessage::Flush(above) if node.flushed() <= above => HealingTask::Flush,
-            RepairMessage::WantRecords(fetch, bytes_max) if self.log_reads < LOG_READS_MAX => {
-                return self.serve_records(cx, resources, (from, group, fetch, bytes_max), now, effects);
-            }
-            RepairMessage::Rows(..) | RepairMessage::Flush(_) | RepairMessage::WantRecords(..) => return,
-            // The protocol has got them with their frame, see `CatchUp::on_frame`.
-            RepairMessage::Records(..) => return,
+            RepairMessage::Rows(..) | RepairMessage::Flush(_) => return,
+            RepairMessage::LegacyWantRecords(..) | RepairMessage::LegacyRecords(..) => return,
         };
         self.healing.give_worker(cx, group, task, effects);
     }
 
-    fn serve_records<C>(
+    /// Takes a peer's request for records of a group that are no longer in memory.
+    pub(crate) fn serve_records<C>(
         &mut self,
-        cx: &Context,
+        cx: &mut Context,
         resources: &Resources<C>,
-        (to, group, fetch, bytes_max): (NodeId, GroupId, Fetch, u32),
+        (group, request): (GroupId, RecordsRequest),
         now: Now,
         effects: &mut Vec<Effect<C>>,
     ) {
-        if !self
-            .retention
-            .lease(cx, resources, (group, to), fetch.after, now.monotonic)
-        {
-            let none = PeerMessage::Repair(group, RepairMessage::Records(fetch, None));
-            return cx.send(to, none, now, effects);
-        }
-        self.log_reads += 1;
-        effects.push(Effect::Ask(Question::Repair(ReaderRepair(DiskRead::Records {
-            to,
-            group,
-            upto: cx.node_of(group).settled_upto(&fetch),
-            fetch,
-            bytes_max: APPEND_BYTES_MAX.min(bytes_max as usize),
-        }))));
+        let parts = (resources, &mut self.retention);
+        self.catch_up.on_request(cx, parts, group, request, now, effects);
     }
 
-    pub(crate) fn on_event<C>(&mut self, cx: &Context, event: RepairEvent, now: Now, effects: &mut Vec<Effect<C>>) {
+    pub(crate) fn on_event<C>(&mut self, cx: &mut Context, event: RepairEvent, now: Now, effects: &mut Vec<Effect<C>>) {
         let answer = match event {
             RepairEvent::TaskDone(answer) => {
                 self.healing.on_task_done();
                 answer
             }
-            RepairEvent::RecordsRead(to, group, message) => {
-                self.log_reads = self.log_reads.checked_sub(1).expect("each read is answered once");
-                Some((to, group, message))
+            RepairEvent::RecordsRead(group, request, piece) => {
+                self.catch_up.on_read(cx, group, request, piece, now, effects);
+                None
             }
             RepairEvent::Scrubbed { bytes, is_complete } => {
                 self.awaits_worker |= is_complete && self.scrubbing.is_urgent;
@@ -147,7 +123,7 @@ impl Repair {
     pub(crate) fn tend<C>(
         &mut self,
         cx: &mut Context,
-        (gate, resources, log): (&Gate, &Resources<C>, &mut Durability),
+        (gate, log): (&Gate, &mut Durability),
         now: Now,
         effects: &mut Vec<Effect<C>>,
     ) -> Option<String> {
@@ -159,11 +135,7 @@ impl Repair {
         if let Some(read) = self.scrubbing.next(at) {
             effects.push(Effect::Ask(Question::Repair(ReaderRepair(read))));
         }
-        let is_catching_up = self.catch_up.is_under_way();
         let is_damaged = self.healing.has_damage() || damage.is_alarmed();
-        if is_catching_up {
-            self.catch_up.tend(cx, resources.budget(), now, effects);
-        }
         let mut failure = None;
         if is_damaged {
             let escalates = self.healing.is_escalation_due(at);
@@ -173,13 +145,12 @@ impl Repair {
                 self.healing.replace_damaged_log(cx, log, effects);
             }
         }
-        let is_busy = is_damaged || is_catching_up;
-        if is_busy && at >= self.look_at {
+        if is_damaged && at >= self.look_at {
             self.look_at = at.plus(LOOK_EVERY);
             let retries = self.healing.is_blocked() || cx.damage().is_alarmed();
             effects.extend(retries.then_some(Effect::Work(Work::Resume)));
         }
-        let look_at = is_busy.then_some(self.look_at);
+        let look_at = is_damaged.then_some(self.look_at);
         self.wake_at = look_at.into_iter().chain(self.scrubbing.due_at).min();
         failure
     }

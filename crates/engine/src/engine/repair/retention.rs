@@ -9,8 +9,9 @@ use std::time::Duration;
 use crate::engine::admission::resources::Resources;
 use crate::engine::context::Context;
 use plimsoll_core::handoff::SnapshotRequest;
-use plimsoll_core::id::{GroupId, NodeId};
+use plimsoll_core::id::{Epoch, GroupId, NodeId};
 use plimsoll_core::time::{Hlc, Monotonic};
+use plimsoll_protocol::message::Fetch;
 
 /// A lease ends after this long without progress.
 const LEASE: Duration = Duration::from_secs(30);
@@ -22,11 +23,21 @@ const KEPT_TIMES: usize = 16;
 pub(crate) struct Retention {
     /// The bound above which each peer needs the log. Rows forget it with every epoch.
     needs: BTreeMap<(GroupId, NodeId), Hlc>,
-    /// The last request of each peer that is catching up, and when its lease ends.
-    leases: BTreeMap<(GroupId, NodeId), (Vec<u8>, Monotonic)>,
+    /// The peers that are catching up.
+    leases: BTreeMap<(GroupId, NodeId), Lease>,
     /// The floors that have not been applied, each with the bytes that were logged before it.
     withheld: VecDeque<(Hlc, usize)>,
     applied: Hlc,
+}
+
+/// A peer's claim on the log. Only a request that differs from the one before renews it.
+#[derive(Debug, Default)]
+struct Lease {
+    until: Monotonic,
+    /// The piece of a snapshot that was last asked for.
+    cursor: Option<Vec<u8>>,
+    /// The position that was last asked for, by coordinator.
+    positions: BTreeMap<NodeId, (Epoch, Hlc)>,
 }
 
 impl Retention {
@@ -41,32 +52,37 @@ impl Retention {
 
     pub(crate) fn on_snapshot_asked(&mut self, peer: (GroupId, NodeId), request: &SnapshotRequest, now: Monotonic) {
         self.needs.insert(peer, request.bound.unwrap_or(request.above));
-        self.on_asked(peer, &request.cursor, now);
-    }
-
-    /// Renews a lease, unless the peer asks for the same again.
-    fn on_asked(&mut self, peer: (GroupId, NodeId), cursor: &[u8], now: Monotonic) {
-        if self.leases.get(&peer).is_none_or(|(last, _)| last != cursor) {
-            self.leases.insert(peer, (cursor.to_vec(), now.plus(LEASE)));
+        let lease = self.leases.entry(peer).or_default();
+        if lease.cursor.as_ref() != Some(&request.cursor) {
+            lease.cursor = Some(request.cursor.clone());
+            lease.until = now.plus(LEASE);
         }
     }
 
-    /// Whether a peer is to get the records after `after` from the log. If so, it holds a lease.
-    pub(super) fn lease<C>(
-        &mut self,
+    pub(super) fn on_records_asked(&mut self, peer: (GroupId, NodeId), fetch: &Fetch, now: Monotonic) {
+        let lease = self.leases.entry(peer).or_default();
+        let position = (fetch.epoch, fetch.after);
+        let before = lease.positions.insert(fetch.coordinator, position);
+        if before != Some(position) {
+            lease.cursor = None;
+            lease.until = now.plus(LEASE);
+        }
+    }
+
+    /// Whether a peer is to get the records after `after` from the log, instead of a snapshot.
+    pub(super) fn may_replay<C>(
+        &self,
         cx: &Context,
         resources: &Resources<C>,
         peer: (GroupId, NodeId),
         after: Hlc,
         now: Monotonic,
     ) -> bool {
-        let bytes = || cx.damage().archive().map(|log| log.bytes_above(peer.0, after));
-        let is_granted = self.leases.get(&peer).is_some_and(|(_, until)| now < *until)
-            || bytes().is_some_and(|bytes| bytes <= replayed_bytes_max(cx, resources));
-        if is_granted {
-            self.on_asked(peer, &after.bits().to_be_bytes(), now);
+        if self.leases.get(&peer).is_some_and(|lease| now < lease.until) {
+            return true;
         }
-        is_granted
+        let bytes = cx.damage().archive().map(|log| log.bytes_above(peer.0, after));
+        bytes.is_some_and(|bytes| bytes <= replayed_bytes_max(cx, resources))
     }
 
     /// Lowers the floor of a prune to what peers need. So many bytes were logged since the last.
@@ -87,7 +103,7 @@ impl Retention {
             let leases = self
                 .leases
                 .iter()
-                .filter(|((of, _), (_, until))| *of == group && now < *until);
+                .filter(|((of, _), lease)| *of == group && now < lease.until);
             let leased = Vec::from_iter(leases.map(|((_, peer), _)| *peer));
             for peer in node.holders().iter().chain(&leased) {
                 let need = self.needs.entry((group, *peer)).or_default();

@@ -4,6 +4,7 @@ use super::Engine;
 use crate::engine::call::Caller;
 use crate::engine::context::Step;
 use crate::engine::legacy::homes::Homes;
+use crate::engine::legacy::records;
 use crate::engine::messages::Effect;
 use crate::engine::peer::{Frame, PeerMessage};
 use plimsoll_core::id::NodeId;
@@ -12,7 +13,7 @@ use plimsoll_protocol as protocol;
 impl<C: Caller> Engine<C> {
     pub(super) fn on_frame(&mut self, step: &mut Step<'_, C>, from: NodeId, mut frame: Frame) {
         let (now, at) = (step.now, step.now.monotonic);
-        self.repair.catch_up.on_frame(&self.cx, from, &mut frame, at);
+        let wanted_records = records::on_frame(&self.cx, from, &mut frame, now, step.effects);
         let Frame {
             messages,
             envelope,
@@ -32,6 +33,13 @@ impl<C: Caller> Engine<C> {
         let Some(envelope) = envelope.filter(|_| self.cx.root.trusts(from)) else {
             return;
         };
+        if let Some((group, request)) = wanted_records
+            && let Some(request) = records::unless_at_end(&self.cx, group, request, now, step.effects)
+        {
+            let resources = &self.admission.resources;
+            self.repair
+                .serve_records(&mut self.cx, resources, (group, request), now, step.effects);
+        }
         let (cx, deploys, source) = (&mut self.cx, &mut self.deploys, (from, envelope.incarnation));
         match envelope.message {
             PeerMessage::WantResults(wanted) => deploys.following.on_wanted(cx, (from, wanted), now, step.effects),
@@ -46,10 +54,7 @@ impl<C: Caller> Engine<C> {
             PeerMessage::HomesSince(since) => _ = cx.findings.homes_by_id_since.set(since),
             PeerMessage::WantLastSwitch => Homes::on_switch_wanted(cx, from, now, step.effects),
             PeerMessage::LastSwitch(switch) => Homes::on_switch_told(cx, switch),
-            PeerMessage::Repair(group, message) => {
-                let (resources, message) = (&self.admission.resources, (from, group, message));
-                self.repair.on_message(cx, resources, message, now, step.effects)
-            }
+            PeerMessage::Repair(group, message) => self.repair.on_message(cx, (from, group, message), step.effects),
         }
     }
 }

@@ -36,18 +36,13 @@ fn a_stream_is_served_whole_or_not_at_all() {
     let fetch = |coordinator, mut after, bytes_max| {
         let mut found = Vec::new();
         while after < hlc(550) {
-            let piece = archive.piece(
-                (
-                    GroupId::ROOT,
-                    &Fetch {
-                        epoch,
-                        coordinator,
-                        after,
-                    },
-                ),
-                hlc(550),
+            let fetch = Fetch {
+                epoch,
+                coordinator,
+                after,
                 bytes_max,
-            )?;
+            };
+            let piece = archive.piece(GroupId::ROOT, &fetch, hlc(550))?;
             found.extend(piece.records.iter().map(|record| record.hlc));
             after = piece.upto;
         }

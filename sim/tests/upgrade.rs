@@ -361,6 +361,34 @@ fn restart_with_other_code(seed: u64, is_edited: bool, loses_journals: bool) {
     assert!(outcome.answered("txn", at_s + 6.0, LOAD_S) > 50, "seed {seed}");
 }
 
+#[test]
+fn a_node_catches_up_from_a_log_while_the_level_has_not_risen() {
+    let text = format!(
+        "
+        [world]
+        regions = ['a']
+        nodes_per_region = 3
+        rtt_ms.a.a = 2
+        load_s = {LOAD_S:?}
+        first_level = 6
+        profile = {{ active_tick_ms = 20, records_kept_bytes = 16_384 }}
+        [workload]
+        kind = 'list-append'
+        keys = 20
+        [faults]
+        crash = [{{ place = 3, at_s = 12, restart_after_s = 2 }}]"
+    );
+    let scenario = Scenario::parse("upgrade", &text, &[]).unwrap_or_else(|error| panic!("{error}"));
+    let has_caught_up = |seed| {
+        crate::rare::logs("caught up from a peer's log", || {
+            let old = registry_at(ListCode::First.registry(), Level::FLOOR);
+            let outcome = judged(seed, &scenario, old, |_, call| call, |_| {});
+            assert_eq!(outcome.run.nodes[2].level, Some(Level::FLOOR), "seed {seed}");
+        })
+    };
+    assert!((1..10).any(has_caught_up), "no seed has needed the log");
+}
+
 /// Upgrades a cluster of the release before in a random order. The first node goes back once.
 fn mix_levels(seed: u64) {
     let mut random = Seed(seed).stream("upgrades");

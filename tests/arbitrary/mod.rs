@@ -324,7 +324,8 @@ fn of_hosts() -> impl Strategy<Value = HostMessage> {
             },
             HostMessage::Inquire {
                 group: giver,
-                id,
+                run: id.run,
+                request: id.request,
                 question: Box::new("question".into()),
             },
             HostMessage::Inform {

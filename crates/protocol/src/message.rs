@@ -396,20 +396,13 @@ pub enum HostMessage {
         /// The epoch that must end.
         epoch: Epoch,
     },
-    /// "Answer this from what your replica of the group has evaluated."
-    Inquire {
-        /// The group that is asked.
-        group: GroupId,
-        /// Identifies the answer. Its snapshot has no meaning.
-        id: ReadId,
-        /// What the sender's driver wants to know.
-        question: Box<Value>,
-    },
+    /// Only on the wire, see [`legacy`]. The snapshot in the id has no meaning.
+    LegacyInquire(GroupId, ReadId, Box<Value>),
     /// The answer to an inquiry.
     Inform {
         /// The sender's group.
         group: GroupId,
-        /// As in the question.
+        /// The front, run and request of the question, and how far the sender had evaluated.
         id: ReadId,
         /// What the sender's reader has found.
         answer: Box<Value>,
@@ -436,6 +429,17 @@ pub enum HostMessage {
         incarnation: u64,
         /// The message, in the driver's format.
         message: Box<Value>,
+    },
+    /// "Answer this from what your replica of the group has evaluated."
+    Inquire {
+        /// The group that is asked.
+        group: GroupId,
+        /// The run of the sender. Request ids begin again in each run.
+        run: u64,
+        /// Identifies the answer.
+        request: RequestId,
+        /// What the sender's driver wants to know.
+        question: Box<Value>,
     },
 }
 

@@ -35,7 +35,7 @@ const FETCH_BYTES: u32 = 256 << 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
     Current,
-    /// As release 0.5.0 does, which repeats the sender in a message for the engine.
+    /// As release 0.5.0 does, which repeats the sender in some messages.
     Level6 {
         sender: NodeId,
     },
@@ -91,6 +91,20 @@ fn write_level_6(message: &mut Message, sender: NodeId) {
             coordinator: gone.coordinator,
             through: gone.through,
         }),
+        Message::Host(HostMessage::Inquire {
+            group,
+            run,
+            request,
+            question,
+        }) => {
+            let id = ReadId {
+                at: Hlc::ZERO,
+                front: sender,
+                run: *run,
+                request: *request,
+            };
+            Message::Host(HostMessage::LegacyInquire(*group, id, std::mem::take(question)))
+        }
         Message::Logged(_) => unreachable!("below level 7 the log is served only on `WantRecords`"),
         Message::Host(HostMessage::Shortage(group, shortage)) => {
             let code = SHORTAGES.iter().position(|known| known == shortage);
@@ -117,6 +131,12 @@ fn write_level_6(message: &mut Message, sender: NodeId) {
 fn read_level_6(message: &mut Message) {
     *message = match message {
         Message::LegacyFetch(fetch) => Message::Fetch(sized_fetch(fetch, FETCH_BYTES)),
+        Message::Host(HostMessage::LegacyInquire(group, id, question)) => Message::Host(HostMessage::Inquire {
+            group: *group,
+            run: id.run,
+            request: id.request,
+            question: std::mem::take(question),
+        }),
         Message::Host(HostMessage::Inform { group, id, answer }) if *id == NOTICE => {
             let code = answer.as_bytes().first().map_or(0, |code| usize::from(*code));
             Message::Host(HostMessage::Shortage(*group, SHORTAGES.get(code).copied().flatten()))
@@ -221,6 +241,19 @@ mod tests {
         assert_eq!(codec::plain_value(&at(7)).as_bytes(), [2, 19, 3, 4, 5, 6, 21, 3, 4, 7]);
         let read = Frame::from(at(6)).messages;
         assert!(matches!(&read[0], Message::Fetch(fetch) if fetch.bytes_max == FETCH_BYTES));
+    }
+
+    #[test]
+    fn an_inquiry_keeps_its_released_bytes_below_level_7() {
+        let inquiry = vec![Message::Host(HostMessage::Inquire {
+            group: GroupId::FIRST,
+            run: 7,
+            request: RequestId(5),
+            question: Box::new(Value::new([9])),
+        })];
+        let sent = written(Frame::from(inquiry.clone()), 6);
+        assert_eq!(codec::plain_value(&sent).as_bytes(), [1, 18, 8, 1, 0, 2, 7, 5, 1, 9]);
+        assert_eq!(Frame::from(sent).messages, inquiry);
     }
 
     #[test]

@@ -173,12 +173,20 @@ impl Step<'_> {
                 let now = self.now.monotonic;
                 self.with(group, |state, _, _| state.epochs.on_stranded(epoch, now));
             }
-            HostMessage::Inquire { group, id, question }
-                if id.front == from && speaks_for(GroupId::ROOT) && holds(group) =>
-            {
+            HostMessage::Inquire {
+                group,
+                run,
+                request,
+                question,
+            } if speaks_for(GroupId::ROOT) && holds(group) => {
                 let at = self.host.groups[&group].node.evaluated().min(self.host.mapped_upto);
-                let tasks = &mut self.out.tasks;
-                tasks.push((group, Task::Inquired(ReadId { at, ..id }, *question)));
+                let id = ReadId {
+                    at,
+                    front: from,
+                    run,
+                    request,
+                };
+                self.out.tasks.push((group, Task::Inquired(id, *question)));
             }
             HostMessage::Inform { group, id, answer } if speaks_for(group) => {
                 if self.is_own(id) {

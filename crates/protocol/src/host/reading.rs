@@ -210,13 +210,15 @@ impl Step<'_> {
         ReadId {
             at,
             front: self.root.id(),
-            run: self
-                .root
-                .state
-                .run_number(&self.root.process)
-                .wrapping_add(self.host.reading.began.bits()),
+            run: self.run(),
             request,
         }
+    }
+
+    /// Tells the requests of this process from those of its earlier runs.
+    fn run(&self) -> u64 {
+        let number = self.root.state.run_number(&self.root.process);
+        number.wrapping_add(self.host.reading.began.bits())
     }
 
     /// Whether this run of this front has asked under the id.
@@ -259,10 +261,15 @@ impl Step<'_> {
     /// Sends the driver's question to a member of a group.
     pub(super) fn inquire(&mut self, (group, attempt): (GroupId, u32), request: RequestId, question: Value) {
         self.rouse(group);
-        let (member, id) = (self.member_to_ask(group, attempt), self.read_id(Hlc::ZERO, request));
-        let (bytes, question) = (question.as_bytes().len(), Box::new(question));
-        let frames = &mut self.host.frames;
-        frames.add(member, HostMessage::Inquire { group, id, question }, bytes);
+        let member = self.member_to_ask(group, attempt);
+        let bytes = question.as_bytes().len();
+        let message = HostMessage::Inquire {
+            group,
+            run: self.run(),
+            request,
+            question: Box::new(question),
+        };
+        self.host.frames.add(member, message, bytes);
     }
 
     fn ask_members(&mut self, (at, request): (Hlc, RequestId), read: &mut Read) {

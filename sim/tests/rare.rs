@@ -71,12 +71,13 @@ fn assert_arises(text: &str, mut seeds: Range<u64>, words: &'static str) {
 }
 
 /// The third node is away until the others hold what it lacks only on disk, and then has slow links.
+/// It leaves late, because a snapshot is preferred to a log that is half as large as the data.
 const DISTANT_LAGGARD: &str = "
     [world]
     regions = ['a']
     nodes_per_region = 4
     rtt_ms.a.a = 20
-    load_s = 7
+    load_s = 11
     profile = { active_tick_ms = 50, suspect_after_ms = 1500, records_kept_bytes = 65_536 }
     groups = { count = 2, members = [[1, 2, 3], [1, 2, 3]] }
     [workload]
@@ -86,8 +87,8 @@ const DISTANT_LAGGARD: &str = "
     clients_per_region = 4
     arrivals.closed.think_ms = 50
     [faults]
-    crash = [{ place = 3, at_s = 4, restart_after_s = 1.2 }]
-    link = [{ from = 3, to = 'a', both = true, from_s = 4, until_s = 10, delay_ms = 250 }]";
+    crash = [{ place = 3, at_s = 8, restart_after_s = 1.2 }]
+    link = [{ from = 3, to = 'a', both = true, from_s = 8, until_s = 14, delay_ms = 250 }]";
 
 /// The streams also come from their coordinators, so they have moved on by the time of each answer.
 #[test]
@@ -97,7 +98,7 @@ fn a_distant_replica_catches_up_from_a_log_that_ends_early() {
 
 #[test]
 fn members_turn_to_another_log_when_the_group_moves_away_from_their_source() {
-    let text = format!("{DISTANT_LAGGARD}\nchange = [{{ at_s = 5.3, node = 2, joins = 4, leaves = 1 }}]");
+    let text = format!("{DISTANT_LAGGARD}\nchange = [{{ at_s = 9.1, node = 2, joins = 4, leaves = 1 }}]");
     assert_arises(&text, 1..60, "the peer that served its log is gone");
 }
 

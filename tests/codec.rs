@@ -12,6 +12,7 @@ use plimsoll::limits;
 use plimsoll::time::Hlc;
 use plimsoll_core::codec::{self, DecodeError, HEADER_BYTES, Header, Kind};
 use plimsoll_core::lattice::Row;
+use plimsoll_core::record::Submitted;
 use plimsoll_core::transaction::{Footprint, Record, ThunkId, Transaction};
 use plimsoll_protocol::frame::{Frame, FrameError};
 use plimsoll_protocol::message::{Accept, Append, Decided, Fetch, Message};
@@ -138,7 +139,7 @@ fn assert_within_limits(frame: &Frame) {
     let assert_transaction = |transaction: &Transaction| {
         let unique = |keys: &[Key]| keys.iter().collect::<BTreeSet<_>>().into_iter().eq(keys);
         let Footprint { reads, ranges, writes } = &transaction.footprint;
-        assert!(transaction.thunk.name.len() <= limits::THUNK_NAME_BYTES_MAX);
+        assert!(transaction.call.thunk.name.len() <= limits::THUNK_NAME_BYTES_MAX);
         assert!(reads.len() + ranges.len() + writes.len() <= limits::FOOTPRINT_KEYS_MAX);
         assert!(unique(reads) && unique(writes) && ranges.is_sorted_by(|a, b| a < b));
     };
@@ -360,18 +361,20 @@ fn dense_transaction(keys: usize) -> Transaction {
         _ => ((number - 257) as u16).to_be_bytes().to_vec(),
     };
     let writes: BTreeSet<Key> = (0..keys).map(|number| Key::new(shortest(number))).collect();
-    Transaction {
-        id: TransactionId::from_u128(0),
-        thunk: ThunkId {
-            name: "".into(),
-            version: 0,
-        },
-        arguments: Value::default(),
-        footprint: Footprint {
+    Transaction::new(
+        TransactionId::from_u128(0),
+        Submitted::bare(
+            ThunkId {
+                name: "".into(),
+                version: 0,
+            },
+            Value::default(),
+        ),
+        Footprint {
             writes: writes.into_iter().collect(),
             ..Footprint::default()
         },
-    }
+    )
 }
 
 fn assert_comes_back(messages: Vec<Message>) {

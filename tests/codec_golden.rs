@@ -12,6 +12,7 @@ use plimsoll::key::KeyRange;
 use plimsoll::time::Hlc;
 use plimsoll_core::codec::{self, DecodeError, Kind};
 use plimsoll_core::lattice::{Digest, Row};
+use plimsoll_core::record::Submitted;
 use plimsoll_core::transaction::{Footprint, Record, ThunkId, Transaction};
 use plimsoll_protocol::frame::{Frame, FrameError};
 use plimsoll_protocol::message::{Append, Declaration, Declared, Message, legacy};
@@ -43,14 +44,16 @@ fn hex_of(bytes: &[u8]) -> String {
 
 fn frame() -> Frame {
     let at = Hlc::from_bits;
-    let transaction = Transaction {
-        id: TransactionId::from_u128(0x0192_f0c1_2345_7abc_8def_0123_4567_89ab),
-        thunk: ThunkId {
-            name: "bank/transfer".into(),
-            version: 3,
-        },
-        arguments: "\u{1}from\u{2}to".into(),
-        footprint: Footprint {
+    let transaction = Transaction::new(
+        TransactionId::from_u128(0x0192_f0c1_2345_7abc_8def_0123_4567_89ab),
+        Submitted::bare(
+            ThunkId {
+                name: "bank/transfer".into(),
+                version: 3,
+            },
+            "\u{1}from\u{2}to".into(),
+        ),
+        Footprint {
             reads: vec!["account/1".into(), "account/2".into()],
             ranges: vec![
                 KeyRange::new("limit/".into(), "limit0".into()),
@@ -58,7 +61,7 @@ fn frame() -> Frame {
             ],
             writes: vec!["account/1".into(), "account/2".into()],
         },
-    };
+    );
     let record = |hlc| {
         let transaction = transaction.clone();
         Arc::new(Record {

@@ -9,7 +9,9 @@ use plimsoll::encode_value;
 use plimsoll::prelude::*;
 use plimsoll::table::Number;
 use plimsoll::transaction::ThunkId;
+use plimsoll_core::record::legacy;
 use plimsoll_core::thunk::{Guarded, Guards, Increment, Resolution};
+use plimsoll_core::transaction::Outcome;
 use tokio::task::JoinSet;
 
 /// What waits, by its number.
@@ -129,8 +131,12 @@ async fn an_id_leads_to_the_attempt_that_took_effect() {
     // As if other keys had been found for it than it needs.
     let arguments = encode_value(&pop()).unwrap();
     let attempt = Guarded::new(&ThunkId::of::<Pop>(), arguments, Guards::default(), None);
-    let missed = queue.submit_as(id, &attempt).await.unwrap_err();
-    assert!(missed.to_string().contains("was not found beforehand"), "{missed}");
+    let attempt = legacy::unwrap(ThunkId::of::<Guarded>(), encode_value(&attempt).unwrap());
+    let missed = queue.settle_call(id, attempt.clone()).await.unwrap().outcome;
+    assert!(
+        matches!(missed, Outcome::Aborted(Abort::KeyMissed { .. })),
+        "{missed:?}"
+    );
     assert!(matches!(queue.status(id).await.unwrap().known, Known::NotYet));
 
     let popped = queue.submit_as(id, &pop()).await.unwrap();
@@ -144,7 +150,8 @@ async fn an_id_leads_to_the_attempt_that_took_effect() {
 
     // One that was given up after such an attempt is cancelled for good.
     let id = queue.next_id();
-    queue.submit_as(id, &attempt).await.unwrap_err();
+    let missed = queue.settle_call(id, attempt).await.unwrap().outcome;
+    assert!(matches!(missed, Outcome::Aborted(_)), "{missed:?}");
     assert!(matches!(queue.resolve(id).await.unwrap(), Resolution::Cancelled { .. }));
     let late = queue.submit_as(id, &pop()).await.unwrap_err();
     assert!(late.to_string().contains("was cancelled"), "{late}");

@@ -13,7 +13,7 @@ use plimsoll::time::{Hlc, Timestamp};
 use plimsoll_core::thunk::{CompareAndSet, Evaluation, Get, Increment, Put, Registry, Resolution, Resolve, Thunk};
 use plimsoll_core::transaction::{Abort, Footprint, Outcome, Record, Settlement, ThunkId, Transaction};
 use plimsoll_engine::client;
-use plimsoll_engine::executor::{Known, SerialExecutor, Status, content_of};
+use plimsoll_engine::executor::{Known, SerialExecutor, Status};
 use plimsoll_protocol::Batch;
 use plimsoll_store::MemoryVersions;
 use proptest::prelude::*;
@@ -220,7 +220,7 @@ fn a_resolver_of_itself_and_one_of_no_id_are_refused() {
     let [resolver, other, ..] = ids();
     let itself = resolve_at(10, 1, resolver, resolver);
     let mut malformed = client::resolve(other, resolver);
-    malformed.arguments = Value::new(vec![0xff]);
+    malformed.call.arguments = Value::new(vec![0xff]);
     let hlc = at_ms(11);
     let record = Arc::new(Record {
         hlc,
@@ -365,7 +365,7 @@ fn a_status_goes_from_not_yet_over_settled_to_expired() {
     let evaluated = at_ms(WINDOW_MS);
     let end = executor.evaluate(&batch(&[&done], evaluated)).settlements.remove(0);
     let (effective, outcome) = (end.effective, end.outcome);
-    let content = content_of(&done.1.transaction.thunk, &done.1.transaction.arguments);
+    let content = done.1.transaction.call.content();
     let known = Known::Settled {
         effective,
         outcome,
@@ -409,7 +409,7 @@ impl Model {
             );
             return Ok(());
         }
-        let asked = (transaction.thunk.clone(), transaction.arguments.clone());
+        let asked = (transaction.call.thunk.clone(), transaction.call.arguments.clone());
         if self.firsts.get(&id).is_some_and(|first| *first != asked) {
             let first = self.ends[&id].0;
             prop_assert_eq!(
@@ -426,10 +426,10 @@ impl Model {
         prop_assert_eq!((end.effective, cancelled(end)), (*at, None));
         self.ends.insert(id, (*at, None));
         self.firsts.insert(id, asked);
-        if !Resolve::is(&transaction.thunk) {
+        if !Resolve::is(&transaction.call.thunk) {
             return Ok(());
         }
-        let target = plimsoll::decode_value::<Resolve>(&transaction.arguments);
+        let target = plimsoll::decode_value::<Resolve>(&transaction.call.arguments);
         let target = target.expect("a resolving record").target;
         if target == id || Self::is_too_early(target, at.hlc) {
             prop_assert!(matches!(end.outcome, Outcome::Aborted(_)), "{:?}", end);

@@ -7,7 +7,7 @@ use cluster::{Answer, Cluster, node};
 use plimsoll::Profile;
 use plimsoll::time::Timestamp;
 use plimsoll_core::id::RequestId;
-use plimsoll_core::transaction::{ThunkId, Transaction};
+use plimsoll_core::transaction::ThunkId;
 use plimsoll_protocol::{Change, ChangeError, LogEntry, Refusal, Reply};
 
 /// Three nodes of which these stand still before a transaction. *Gives* its place as well.
@@ -25,12 +25,10 @@ fn submit_poison(cluster: &mut Cluster, evaluation_us: u64) -> Timestamp {
     cluster.submit(node(1), 1);
     cluster.run_until_ms(110);
     cluster.evaluation_us.insert(node(3), evaluation_us);
-    let poison = Transaction {
-        thunk: ThunkId {
-            name: "poison".into(),
-            version: 1,
-        },
-        ..cluster::transaction(2)
+    let mut poison = cluster::transaction(2);
+    poison.call.thunk = ThunkId {
+        name: "poison".into(),
+        version: 1,
     };
     cluster.submit_transaction(node(2), poison);
     cluster.run_until_ms(200);
@@ -66,7 +64,10 @@ fn what_nobody_can_evaluate_is_passed_over_and_all_go_on() {
         assert_eq!(cluster.evaluated[&node(id)].len(), 3);
         assert_eq!(cluster.node(node(id)).stands_before(), None);
     }
-    assert_eq!(&*cluster.records[&poison].transaction.thunk.name, "plimsoll.skipped");
+    assert_eq!(
+        &*cluster.records[&poison].transaction.call.thunk.name,
+        "plimsoll.skipped"
+    );
 }
 
 #[test]
@@ -82,7 +83,7 @@ fn what_a_replica_has_evaluated_is_not_passed_over() {
     for id in 1..=3 {
         assert_eq!(cluster.evaluated[&node(id)].len(), 3);
     }
-    assert_eq!(&*cluster.records[&poison].transaction.thunk.name, "poison");
+    assert_eq!(&*cluster.records[&poison].transaction.call.thunk.name, "poison");
 }
 
 #[test]
@@ -105,7 +106,7 @@ fn what_is_being_evaluated_counts_as_evaluated() {
     let skip = cluster.change(node(1), Change::Skip(poison));
     cluster.run_until_ms(40_000);
     assert_eq!(reply(&cluster, skip), Some(&not_skipped(poison)));
-    assert_eq!(&*cluster.records[&poison].transaction.thunk.name, "poison");
+    assert_eq!(&*cluster.records[&poison].transaction.call.thunk.name, "poison");
 }
 
 #[test]
@@ -150,7 +151,7 @@ fn assert_waits(restarts: bool) {
     cluster.sync_us.insert(node(2), None);
     cluster.change(node(1), Change::Skip(poison));
     let has_promised = |entry: &LogEntry| match entry {
-        LogEntry::Vote { acceptor, .. } => acceptor.waits_before == Some(poison),
+        LogEntry::Vote { acceptor, .. } => acceptor.waits_before == Some(plimsoll_core::record::Skip::Record(poison)),
         _ => false,
     };
     cluster.run_until_ms(420);

@@ -2,9 +2,10 @@
 //! registered functions and tables are in it, with their types.
 
 use plimsoll::transaction::ThunkId;
+use plimsoll_core::record::legacy::WRAPPER_NAME;
 use plimsoll_core::thunk::interface::{Interface, Signature};
 use plimsoll_core::thunk::schema::types::Type;
-use plimsoll_core::thunk::{Guarded, Level, Refuse, Registry, Reserve, Resolve, Thunk, Wrapped};
+use plimsoll_core::thunk::{Guarded, Level, Refuse, Registry, Reserve, Resolve, Thunk};
 use serde_json::{Value as Json, json};
 
 use crate::caller::Caller;
@@ -19,7 +20,7 @@ const INNER: [&str; 9] = [
     <plimsoll_core::thunk::administer::Administer as plimsoll::thunk::Thunk>::NAME,
     plimsoll_core::table::deletion::DeleteLater::NAME,
     plimsoll_core::feed::Advance::NAME,
-    Wrapped::NAME,
+    WRAPPER_NAME,
     Guarded::NAME,
     Refuse::NAME,
     Reserve::NAME,

@@ -6,10 +6,10 @@
 //! between regions if the client has [a region](Clients::region_of). It never loses either.
 
 use plimsoll::id::TransactionId;
-use plimsoll::key::Value;
 use plimsoll::query::{Query, ReadMode};
 use plimsoll::time::Hlc;
-use plimsoll_core::transaction::{Settlement, ThunkId};
+use plimsoll_core::record::Submitted;
+use plimsoll_core::transaction::Settlement;
 use plimsoll_engine::executor::Status;
 
 pub(crate) use plimsoll_engine::executor::Answer;
@@ -32,10 +32,7 @@ pub enum RequestBody {
     Submit {
         /// The id that the client chose: the same id has at most one effect.
         id: TransactionId,
-        /// The registered code.
-        thunk: ThunkId,
-        /// Its encoded arguments.
-        arguments: Value,
+        call: Submitted,
     },
     /// Return what is known of a transaction.
     Status {

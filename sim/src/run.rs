@@ -367,23 +367,20 @@ fn recoveries(run: &Run, history: &History) -> Vec<Range<u64>> {
 
 #[cfg(test)]
 mod tests {
-    use plimsoll_core::thunk::Wrapped;
-    use plimsoll_core::thunk::build::{Active, Build};
+    use plimsoll_core::thunk::build::Active;
 
     use super::*;
     use crate::bundled;
 
     #[test]
-    fn calls_are_wrapped_and_name_a_build() {
+    fn calls_have_terms_and_name_a_build() {
         let settings = ["world.load_s=1".to_owned(), "world.warm_up_s=0".to_owned()];
         let scenario = bundled::load("list-append", &settings).unwrap();
         let mut world = world(&scenario, &scenario.check().unwrap(), Seed(10)).unwrap();
         let noted = world.note_jobs();
         let (_, fleet) = world.run(&mut |_| {}, &mut |_, _| {});
-        let marked = Vec::from_iter(noted.take().into_values().filter(|one| Build::of(one).is_some()));
-        let calls = marked
-            .iter()
-            .filter(|one| Wrapped::of(&one.thunk, &one.arguments).is_some());
+        let marked = Vec::from_iter(noted.take().into_values().filter(|one| one.header.build.is_some()));
+        let calls = marked.iter().filter(|one| one.call.terms().is_some());
         let committed = fleet.recorder().counts.committed as usize;
         assert!(calls.count() >= committed && committed > 0, "{committed}");
         assert!(marked.iter().any(|one| one.footprint.may_write(&Active::key())));

@@ -7,12 +7,13 @@ use super::remote::codec::decode_request;
 use super::remote::directory::{self, Directory};
 use super::remote::legacy;
 use super::remote::status::{Part, StatusQuery};
-use super::remote::wire::{CallRequest, Invocation, Purpose, Request, Response, admit, decode, encode};
+use super::remote::wire::{CallRequest, Purpose, Request, Response, admit, decode, encode};
 use crate::net::{Address, Caller, Protocol};
 use plimsoll_core::encoding::{Decode, Encode};
 use plimsoll_core::id::{GenesisId, NodeId, TransactionId};
 use plimsoll_core::key::{Key, KeyRange, Value};
 use plimsoll_core::query::Scan;
+use plimsoll_core::record::Submitted;
 use plimsoll_core::role::{Client, Scope};
 use plimsoll_core::thunk::Registry;
 use plimsoll_core::time::Hlc;
@@ -51,7 +52,7 @@ fn take_request(request: Request, registry: &Registry) -> Option<Transaction> {
         }
         _ => return None,
     };
-    let transaction = admit(registry, call.id, call.invocation.thunk, call.invocation.arguments).ok()?;
+    let transaction = admit(registry, call.id, call.submitted).ok()?;
     for caller in &callers {
         let _ = check_transaction(caller, &transaction);
     }
@@ -115,7 +116,7 @@ pub fn requests(transactions: impl IntoIterator<Item = (ThunkId, Value)>) -> Vec
     ];
     let submitted = transactions.into_iter().map(|(thunk, arguments)| {
         let purpose = Purpose::Submit { partition: None };
-        Request::Call(CallRequest::new(id, Invocation { thunk, arguments }, purpose))
+        Request::Call(CallRequest::new(id, Submitted::bare(thunk, arguments), purpose))
     });
     let requests = fixed.into_iter().chain(submitted);
     requests.map(|request| encode(&request)).collect()

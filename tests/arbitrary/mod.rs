@@ -7,6 +7,7 @@ use plimsoll::limits::BALLOT_ROUND_MAX;
 use plimsoll_core::groups::{Contribution, Given, GroupId, Values};
 use plimsoll_core::id::{ClusterId, Epoch, NodeId, RequestId, StorageId, TransactionId};
 use plimsoll_core::lattice::{Digest, Row};
+use plimsoll_core::record::Submitted;
 use plimsoll_core::time::{Hlc, Monotonic, Timestamp, WallTime};
 use plimsoll_core::transaction::{Footprint, Record, ThunkId, Transaction, Versioned};
 use plimsoll_protocol::decree::{Answer, Ballot, Decree};
@@ -56,14 +57,18 @@ fn footprint() -> impl Strategy<Value = Footprint> {
 fn transaction() -> impl Strategy<Value = Transaction> {
     let thunk = ("[a-zé]{0,20}", any::<u32>());
     let arguments = vec(any::<u8>(), 0..200);
-    (any::<u128>(), thunk, arguments, footprint()).prop_map(|(id, (name, version), arguments, footprint)| Transaction {
-        id: TransactionId::from_u128(id),
-        thunk: ThunkId {
-            name: name.into(),
-            version,
-        },
-        arguments: Value::new(arguments),
-        footprint,
+    (any::<u128>(), thunk, arguments, footprint()).prop_map(|(id, (name, version), arguments, footprint)| {
+        Transaction::new(
+            TransactionId::from_u128(id),
+            Submitted::bare(
+                ThunkId {
+                    name: name.into(),
+                    version,
+                },
+                Value::new(arguments),
+            ),
+            footprint,
+        )
     })
 }
 
@@ -300,7 +305,7 @@ fn message() -> impl Strategy<Value = Message> {
 fn of_hosts() -> impl Strategy<Value = HostMessage> {
     (any::<[u32; 2]>(), hlc(), node(), transaction()).prop_flat_map(|(groups, hlc, node, transaction)| {
         let ([giver, receiver], timestamp) = (groups.map(GroupId::new), Timestamp { hlc, node });
-        let (keys, value) = (transaction.footprint.writes, transaction.arguments);
+        let (keys, value) = (transaction.footprint.writes, transaction.call.arguments);
         let values = Values::new(
             keys.iter()
                 .cloned()

@@ -16,6 +16,7 @@ use plimsoll::key::Value;
 use plimsoll_core::codec;
 use plimsoll_core::id::{ClusterId, Epoch, GenesisId, GroupId, NodeId, RequestId, StorageId, TransactionId};
 use plimsoll_core::lattice::Digest;
+use plimsoll_core::record::Submitted;
 use plimsoll_core::time::{Hlc, Monotonic, Now, Timestamp, WallTime};
 use plimsoll_core::transaction::{Footprint, Outcome, Record, Settlement, ThunkId, Transaction};
 use plimsoll_engine::replica::ReplicaLog;
@@ -40,15 +41,17 @@ pub(crate) fn node(number: u32) -> NodeId {
 pub(crate) fn transaction(number: u64) -> Transaction {
     let mut random = [0; 10];
     random[..8].copy_from_slice(&number.to_be_bytes());
-    Transaction {
-        id: TransactionId::from_parts(START_MS, random),
-        thunk: ThunkId {
-            name: "test".into(),
-            version: 1,
-        },
-        arguments: Value::default(),
-        footprint: Footprint::default(),
-    }
+    Transaction::new(
+        TransactionId::from_parts(START_MS, random),
+        Submitted::bare(
+            ThunkId {
+                name: "test".into(),
+                version: 1,
+            },
+            Value::default(),
+        ),
+        Footprint::default(),
+    )
 }
 
 /// What happened at a request, and when.
@@ -325,11 +328,8 @@ impl Cluster {
 
     /// Submits a transaction with this many bytes of arguments.
     pub(crate) fn submit_bytes(&mut self, at: NodeId, number: u64, bytes: usize) -> RequestId {
-        let arguments = Value::new(vec![0; bytes]);
-        let transaction = Transaction {
-            arguments,
-            ..transaction(number)
-        };
+        let mut transaction = transaction(number);
+        transaction.call.arguments = Value::new(vec![0; bytes]);
         self.submit_transaction(at, transaction)
     }
 
@@ -554,7 +554,7 @@ impl Cluster {
             settlements: Vec::new(),
             digests: if is_corrupt { vec![digest] } else { Vec::new() },
             flushed: Hlc::ZERO,
-            blocked: Some(record.transaction.thunk.clone()),
+            blocked: Some(record.transaction.call.thunk.clone()),
         })
     }
 
@@ -565,14 +565,14 @@ impl Cluster {
 
     /// Leaves what comes before a record that the replica cannot evaluate. *Gives* its thunk.
     fn cut_before_poison(&self, id: NodeId, batch: &mut Batch) -> Option<ThunkId> {
-        let is_poison = |(_, record): &(Timestamp, Arc<Record>)| &*record.transaction.thunk.name == "poison";
+        let is_poison = |(_, record): &(Timestamp, Arc<Record>)| &*record.transaction.call.thunk.name == "poison";
         let place = batch.records.iter().position(is_poison);
         let place = place.filter(|_| self.poisoned.contains(&id))?;
         let (timestamp, record) = batch.records[place].clone();
         // A bound covers all records of its time.
         batch.records.retain(|(before, _)| before.hlc < timestamp.hlc);
         batch.upto = timestamp.hlc.prev();
-        Some(record.transaction.thunk.clone())
+        Some(record.transaction.call.thunk.clone())
     }
 
     fn carry_out(&mut self, id: NodeId, effect: Effect) {

@@ -6,7 +6,6 @@ use plimsoll::encode_value;
 use plimsoll::prelude::*;
 use plimsoll::thunk::Registry;
 use plimsoll::transaction::ThunkId;
-use plimsoll_core::thunk::called::Called;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
@@ -70,7 +69,7 @@ fn arguments_stay_positional_unless_they_could_not_be_read_that_way() {
     for profile in [json!({}), json!({ "bio": "hi", "settings": [1] })] {
         let named = arguments(&profile);
         assert!(registry.footprint(&thunk, &named).is_ok());
-        assert_eq!(Called(&registry, &thunk, &named).by_position(), None);
+        assert_eq!(registry.by_position(&thunk, &named), None);
     }
 }
 

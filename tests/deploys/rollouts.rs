@@ -10,7 +10,6 @@ use plimsoll::prelude::*;
 use plimsoll::role::{Client, Scope};
 use plimsoll::transaction::ThunkId;
 use plimsoll_core::thunk::build::Active;
-use plimsoll_core::thunk::called::Called;
 use plimsoll_core::thunk::{Level, Registry};
 use plimsoll_protocol::node::Standing;
 use serde::{Deserialize, Serialize};
@@ -505,8 +504,8 @@ fn arguments_without_names_are_read_as_the_first_build_had_them() {
     };
     let (thunk, old) = (ThunkId::of::<a::Pay>(), plimsoll::encode_value(&a::pay(1, 2)).unwrap());
     let new = plimsoll::encode_value(&b::pay(2, None, 1)).unwrap();
-    assert_eq!(Called(&b::program(), &thunk, &old).arranged(&active), Some(new.clone()));
-    assert_eq!(Called(&b::program(), &thunk, &new).arranged(&active), None);
+    assert_eq!(b::program().arranged(&thunk, &old, &active), Some(new.clone()));
+    assert_eq!(b::program().arranged(&thunk, &new, &active), None);
 }
 
 #[tokio::test(flavor = "multi_thread")]

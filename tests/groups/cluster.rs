@@ -16,6 +16,7 @@ use plimsoll::query::Query;
 use plimsoll::runtime::{NodeBuilder, SubmitError};
 use plimsoll::thunk::Put;
 use plimsoll::transaction::{Footprint, ThunkId};
+use plimsoll_core::record::legacy;
 use plimsoll_core::thunk::{Guarded, Guards};
 use rand::{RngExt, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
@@ -289,7 +290,8 @@ async fn groups_with_different_code_are_stopped_until_an_administrator_resumes_t
     // Only a record that names no runner is run by both groups, such as a guarded one of level 2.
     let arguments = plimsoll::encode_value(&Mark::<1>).unwrap();
     let guarded = Guarded::new(&ThunkId::of::<Mark<1>>(), arguments, Guards::default(), None);
-    client.submit(&guarded).await.unwrap();
+    let guarded = legacy::unwrap(ThunkId::of::<Guarded>(), plimsoll::encode_value(&guarded).unwrap());
+    client.settle_call(client.next_id(), guarded).await.unwrap();
     let has_dump = |node: u32| {
         let files = std::fs::read_dir(cluster.folder.join(format!("node-{node}")))
             .unwrap()

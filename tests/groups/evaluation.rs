@@ -8,6 +8,7 @@ use plimsoll::prelude::*;
 use plimsoll::time::Hlc;
 use plimsoll_core::groups::{GroupBug, GroupId, GroupMap, Layout, Route};
 use plimsoll_core::handoff::Batch;
+use plimsoll_core::record::legacy;
 use plimsoll_core::thunk::{Guarded, Guards, Registry, Reservations};
 use plimsoll_core::transaction::{Outcome, Record, Settlement, ThunkId, Transaction};
 use plimsoll_engine::client;
@@ -34,13 +35,9 @@ fn id(number: u8) -> TransactionId {
 }
 
 fn admitted<T: Thunk>(number: u8, thunk: &T) -> Transaction {
-    client::admit(
-        &registry(),
-        id(number),
-        ThunkId::of::<T>(),
-        client::arguments(thunk).unwrap(),
-    )
-    .unwrap()
+    // A guarded call comes only in the bytes of an earlier release.
+    let call = legacy::unwrap(ThunkId::of::<T>(), client::arguments(thunk).unwrap());
+    client::admit_submitted(&registry(), id(number), call).unwrap()
 }
 
 /// One replica of each of three groups.

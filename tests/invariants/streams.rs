@@ -20,13 +20,9 @@ fn i_1_a_node_that_holds_other_records_than_were_issued_is_found() {
     let (cluster, issued) = underway();
     let node = |id| cluster.node(id);
     let other = record(issued.hlc, 7);
-    let another_content = Arc::new(Record {
-        transaction: plimsoll_core::transaction::Transaction {
-            arguments: Value::new("other"),
-            ..issued.transaction.clone()
-        },
-        ..*issued
-    });
+    let mut another_content = Record::clone(&issued);
+    another_content.transaction.call.arguments = Value::new("other");
+    let another_content = Arc::new(another_content);
     let never_issued = record(issued.hlc.next(), 8);
     for wrong in [other, another_content, never_issued] {
         let entry = persist(written(Epoch::FIRST, N1, wrong));

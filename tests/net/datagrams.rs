@@ -9,6 +9,7 @@ use std::time::Duration;
 use plimsoll::id::{Epoch, TransactionId};
 use plimsoll::net::Bounds;
 use plimsoll::time::Hlc;
+use plimsoll_core::record::Submitted;
 use plimsoll_core::transaction::{Footprint, Record, ThunkId, Transaction};
 use plimsoll_protocol::message::{Append, Message};
 
@@ -16,15 +17,17 @@ use crate::net::site::{Site, authority, bounds, credentials_of_node, loopback, m
 
 /// A promise up to a position, behind a record with arguments of so many bytes if there are any.
 pub(super) fn append(upto: u64, argument_bytes: usize) -> Message {
-    let transaction = Transaction {
-        id: TransactionId::from_u128(0x0192_f0c1_2345_7abc_8def_0123_4567_89ab),
-        thunk: ThunkId {
-            name: "test".into(),
-            version: 1,
-        },
-        arguments: "7".repeat(argument_bytes).as_str().into(),
-        footprint: Footprint::default(),
-    };
+    let transaction = Transaction::new(
+        TransactionId::from_u128(0x0192_f0c1_2345_7abc_8def_0123_4567_89ab),
+        Submitted::bare(
+            ThunkId {
+                name: "test".into(),
+                version: 1,
+            },
+            "7".repeat(argument_bytes).as_str().into(),
+        ),
+        Footprint::default(),
+    );
     let hlc = Hlc::from_bits(upto);
     let record = (argument_bytes > 0).then(|| Arc::new(Record { hlc, transaction }));
     Message::Append(Append {

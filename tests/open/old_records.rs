@@ -5,7 +5,7 @@ use plimsoll::encode_value;
 use plimsoll::prelude::*;
 use plimsoll::schedule::{JOBS, JobId};
 use plimsoll::thunk::Thunk;
-use plimsoll_core::record::{Keys, Wrapped};
+use plimsoll_core::record::{Keys, Submitted, legacy};
 use plimsoll_core::thunk::job::Run;
 use plimsoll_core::thunk::{Guarded, Guards};
 use plimsoll_core::transaction::{Footprint, Outcome, ThunkId, Transaction};
@@ -41,9 +41,9 @@ impl Log {
         evaluated.settlements.remove(0).outcome
     }
 
-    fn append(&mut self, (thunk, arguments): (ThunkId, Value)) -> Outcome {
+    fn append(&mut self, call: Submitted) -> Outcome {
         let id = id_made_at_ms(self.ms, 0);
-        self.evaluate(client::admit(self.executor.registry(), id, thunk, arguments).unwrap())
+        self.evaluate(client::admit_submitted(self.executor.registry(), id, call).unwrap())
     }
 
     fn get(&self, key: &Key) -> Option<Value> {
@@ -61,9 +61,8 @@ fn missed(number: u64) -> Outcome {
     Outcome::Aborted(Abort::KeyMissed { key })
 }
 
-fn wrapped(arguments: Value, keys: Keys) -> (ThunkId, Value) {
-    let wrapped = Wrapped::new(ThunkId::of::<Insert>(), arguments, keys);
-    (Wrapped::id(), wrapped.encode())
+fn with_keys(arguments: Value, keys: Keys) -> Submitted {
+    Submitted::new(ThunkId::of::<Insert>(), arguments, keys)
 }
 
 #[test]
@@ -71,12 +70,12 @@ fn a_call_commits_with_its_discovered_keys_and_has_no_effect_if_it_needs_another
     let arguments = || encode_value(&insert(7)).unwrap();
     let of_level_2 = |found| {
         let guarded = Guarded::new(&ThunkId::of::<Insert>(), arguments(), Guards::default(), None);
-        (
+        legacy::unwrap(
             ThunkId::of::<Guarded>(),
             encode_value(&guarded.touching(found)).unwrap(),
         )
     };
-    let of_level_3 = |found| wrapped(arguments(), Keys::Discovered(found));
+    let of_level_3 = |found| with_keys(arguments(), Keys::Discovered(found));
     for record in [&of_level_2 as &dyn Fn(Footprint) -> _, &of_level_3] {
         let mut log = Log::new();
         assert!(matches!(log.append(record(found(1))), Outcome::Committed(_)));
@@ -100,7 +99,7 @@ fn a_job_with_discovered_keys_stays_due_after_a_miss_and_runs_once() {
     assert_eq!(job.name, Insert::NAME);
     let run = |number| {
         let keys = found(number).write_all([id.job_key(), id.failure_key(), job.needed_key(id)]);
-        wrapped(
+        with_keys(
             job.arguments.clone(),
             Keys::DiscoveredRun(keys, Run { due: job.due, id }),
         )

@@ -7,7 +7,7 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use plimsoll::prelude::*;
-use plimsoll_core::thunk::{Increment, Reservations, Reserve, Wrapped};
+use plimsoll_core::thunk::{Increment, Reservations, Reserve};
 use plimsoll_core::transaction::{Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_engine::client;
 use plimsoll_engine::client::staged::{self, Ask, Mailbox, Stage, Staging, Told};
@@ -111,7 +111,7 @@ fn an_open_transaction_waits_for_older_reservations_only_and_keeps_its_id() {
     ));
 
     // The same record under another id, or without the attempt before it, would reuse the id.
-    assert!(Wrapped::is_open(retry));
+    assert!(retry.call.is_open());
     let is_refused = |end: Settlement| matches!(end.outcome, Outcome::Aborted(Abort::Malformed(_)));
     assert!(is_refused(Rig::new().evaluate(retry.clone())));
     let id = id_made_at_ms(0, 8);

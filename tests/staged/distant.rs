@@ -110,7 +110,7 @@ fn wait_in_the_queue(outcome_ms: u64, look_ms: u64) -> (usize, u64) {
         let ((ask_id, ask), now) = (mailbox.take().unwrap(), queue.now);
         let told = match ask {
             Ask::Submit(transaction) => {
-                let outcome = if transaction.thunk == ThunkId::of::<Reserve>() {
+                let outcome = if transaction.call.thunk == ThunkId::of::<Reserve>() {
                     let outcome = queue.evaluate(&transaction);
                     let own = queue.reservations().own(id(9)).unwrap().clone();
                     places.insert(own.since);

@@ -170,7 +170,7 @@ fn ends_have_ids_of_the_transaction_and_reservations_of_the_start_however_they_a
         assert_eq!(end.id, id().attempt(number as u32));
     }
     for (number, reservation) in reservations.iter().enumerate() {
-        assert_eq!(reservation.thunk, ThunkId::of::<Reserve>());
+        assert_eq!(reservation.call.thunk, ThunkId::of::<Reserve>());
         assert_eq!(reservation.id, holder().attempt(number as u32));
     }
 }
@@ -210,7 +210,7 @@ fn a_reservation_doubles_after_each_run_that_has_outlasted_its_turn() {
         let (look, _) = asked(&mut stages, &mailbox);
         let ranges = Vec::new();
         mailbox.answer(look, Told::Rows(now.hlc, Answer { keys, ranges }));
-        let reserve: Reserve = plimsoll::decode_value(&reserve.arguments).unwrap();
+        let reserve: Reserve = plimsoll::decode_value(&reserve.call.arguments).unwrap();
         reserve.lasts_ms
     });
     assert_eq!(lengths, [2_000, 2_000, 4_000, 4_000, 5_000, 5_000]);
@@ -236,7 +236,7 @@ fn the_end_is_known_while_the_release_of_the_reservation_has_no_answer() {
             }
             Ask::Submit(transaction) => {
                 let Some(outcome) = outcomes.next() else {
-                    assert_eq!(transaction.thunk, ThunkId::of::<Reserve>());
+                    assert_eq!(transaction.call.thunk, ThunkId::of::<Reserve>());
                     break;
                 };
                 Told::Settled(Settlement {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_core::record::legacy;
 use plimsoll_core::thunk::{Delete, Direction, Guarded, Put, Refuse, Registry, Reservations, Reserve, Seen, Thunk};
 use plimsoll_core::transaction::{Abort, Outcome, Record, ThunkId, Versioned};
 use plimsoll_engine::client;
@@ -185,7 +186,9 @@ impl Run {
         self.number += 1;
         let id = TransactionId::from_parts(START_MS, [200; 10]).attempt(self.number);
         let arguments = client::arguments(thunk).unwrap();
-        let transaction = client::admit(&self.registry, id, ThunkId::of::<T>(), arguments).unwrap();
+        // A guarded call comes only in the bytes of an earlier release.
+        let call = legacy::unwrap(ThunkId::of::<T>(), arguments);
+        let transaction = client::admit_submitted(&self.registry, id, call).unwrap();
         let hlc = self.now.hlc;
         let records = vec![(self.now, Arc::new(Record { hlc, transaction }))];
         let mut evaluated = self.executor.evaluate(&Batch { records, upto: hlc });

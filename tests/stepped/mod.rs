@@ -13,12 +13,13 @@ use plimsoll::schedule::JOBS;
 use plimsoll::table::Definition;
 use plimsoll::table::catalog::{TABLES, TableState};
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_core::record::Rules;
 use plimsoll_core::table::own::OwnTable;
 use plimsoll_core::thunk::administer::Administer;
 use plimsoll_core::thunk::protected::is_protected;
-use plimsoll_core::thunk::{Keys, Portion, Put, Registry, View, Wrapped};
+use plimsoll_core::thunk::{Keys, Portion, Put, Registry, Submitted, View};
 use plimsoll_core::transaction::{Outcome, ThunkId, Transaction, Versioned};
-use plimsoll_engine::client::admit;
+use plimsoll_engine::client::admit_submitted;
 
 #[derive(Clone)]
 pub(crate) struct Stepped {
@@ -106,8 +107,8 @@ impl Stepped {
     }
 
     fn evaluate(&mut self, registry: &Registry, thunk: ThunkId, arguments: Value) -> Result<(), String> {
-        let wrapped = Wrapped::new(thunk, arguments, Keys::Declared).encode();
-        let mut record = admit(registry, Plimsoll::new_id(), Wrapped::id(), wrapped).unwrap();
+        let call = Submitted::new(thunk, arguments, Keys::Declared);
+        let mut record = admit_submitted(registry, Plimsoll::new_id(), call).unwrap();
         stamp_as_of(self.level, &mut record);
         // A real database does not go on with a build before it declares the table again.
         let now = Timestamp::last_at(Hlc::from_unix_millis(4_102_444_800_000));
@@ -125,19 +126,15 @@ impl Stepped {
     }
 }
 
-/// Stamps a wrapped record as a coordinator at this level did.
+/// Gives a record the rules that a coordinator at this level did.
 pub(crate) fn stamp_as_of(level: u32, record: &mut Transaction) {
-    const STAMP_BITS: u8 = 0x1c;
-    let stamp = match level {
-        3 => 0x00,
-        4 => 0x04,
-        5 => 0x0c,
-        6 | 7 => 0x1c,
-        _ => panic!("level {level} has no stamp of its own"),
+    record.header.rules = match level {
+        3 => Rules::Level3,
+        4 => Rules::Level4,
+        5 => Rules::Level5,
+        6 | 7 => Rules::Level6,
+        _ => panic!("level {level} has no rules of its own"),
     };
-    let mut bytes = record.arguments.as_bytes().to_vec();
-    bytes[0] = (bytes[0] & !STAMP_BITS) | stamp;
-    record.arguments = Value::new(bytes);
 }
 
 impl View for Stepped {

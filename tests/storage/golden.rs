@@ -20,6 +20,7 @@ use std::sync::Arc;
 use plimsoll::id::{Epoch, NodeId, TransactionId};
 use plimsoll::key::{Key, Value};
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_core::record::Submitted;
 use plimsoll_core::transaction::{Content, Ended, Footprint, Outcome, Record, ThunkId, Transaction};
 use plimsoll_engine::replica::Identity;
 use plimsoll_protocol::decree::{Ballot, Decree};
@@ -153,15 +154,17 @@ fn id(number: u8) -> TransactionId {
 /// One entry of each kind.
 fn entries() -> Vec<LogEntry> {
     let record = |seconds| {
-        let transaction = Transaction {
-            id: id(seconds as u8),
-            thunk: ThunkId {
-                name: "bank/transfer".into(),
-                version: 3,
-            },
-            arguments: "from to".into(),
-            footprint: Footprint::new().read("account/1").write("account/2"),
-        };
+        let transaction = Transaction::new(
+            id(seconds as u8),
+            Submitted::bare(
+                ThunkId {
+                    name: "bank/transfer".into(),
+                    version: 3,
+                },
+                "from to".into(),
+            ),
+            Footprint::new().read("account/1").write("account/2"),
+        );
         Arc::new(Record {
             hlc: at(seconds),
             transaction,

@@ -7,8 +7,8 @@ use plimsoll::limits::VALUE_BYTES_MAX;
 use plimsoll::prelude::*;
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::{Outcome, ThunkId, Versioned};
-use plimsoll_core::thunk::{Direction, Get, Keys, Portion, Put, Registry, View, Wrapped};
-use plimsoll_engine::client::admit;
+use plimsoll_core::thunk::{Direction, Get, Keys, Portion, Put, Registry, Submitted, View};
+use plimsoll_engine::client::admit_submitted;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
@@ -193,8 +193,8 @@ fn a_record_of_level_3_still_takes_such_a_value_for_expired() {
         keys: vec!["files/1".into()],
     })
     .unwrap();
-    let wrapped = Wrapped::new(ThunkId::of::<Get>(), get, Keys::Declared).encode();
-    let mut record = admit(&registry, Plimsoll::new_id(), Wrapped::id(), wrapped).unwrap();
+    let call = Submitted::new(ThunkId::of::<Get>(), get, Keys::Declared);
+    let mut record = admit_submitted(&registry, Plimsoll::new_id(), call).unwrap();
     for (number, seen) in [(3, None), (4, Some(Value::new(LIKE_EXPIRED)))] {
         stamp_as_of(number, &mut record);
         let effects = registry

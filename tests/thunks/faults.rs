@@ -317,7 +317,7 @@ fn one_id_draws_the_same_numbers_on_every_replica_and_another_id_others() {
 fn arguments_of_another_type_reach_evaluation_and_abort() {
     let mut database = Database::of(Registry::with_builtins());
     let mut transaction = database.admit(&plimsoll::thunk::Get { keys: Vec::new() });
-    transaction.arguments = Value::new(vec![0xff; 3]);
+    transaction.call.arguments = Value::new(vec![0xff; 3]);
     let outcome = database.evaluate(transaction);
     assert!(
         matches!(&outcome, Outcome::Aborted(Abort::Malformed(text)) if text.starts_with("arguments: ")),

@@ -9,12 +9,10 @@ use std::sync::Arc;
 use crate::encoding::{Decode, Encode};
 use crate::groups::{Contribution, Given, GroupSet};
 
-use crate::id::{Epoch, GroupId, NodeId};
+use crate::id::Epoch;
 use crate::lattice::Digest;
-use crate::record::Trust;
-use crate::thunk::build::Build;
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Record, Settlement, ThunkId, Transaction};
+use crate::transaction::{Record, Settlement, ThunkId};
 
 /// Records to evaluate, in timestamp order.
 #[derive(Clone, Debug, PartialEq)]
@@ -125,78 +123,5 @@ impl Gift {
     /// What a receiver is told.
     pub fn given(&self) -> Given {
         Given::Present(Arc::clone(&self.contribution))
-    }
-}
-
-/// The records that a decree voids because no member has run them, and none can.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Voiding {
-    Record(Timestamp),
-    /// All records of a class from this time to the end of the epoch.
-    From(Hlc, Class),
-}
-
-/// The records of one build that trust the same members.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Class {
-    /// With 30 bits of a hash of the build and of those members.
-    Trusting(u32),
-    /// They trust nobody, so this group holds their results. A member must be able to tell that
-    /// without the records. With 21 bits of the build.
-    Held(GroupId, u32),
-}
-
-impl Class {
-    /// With [`Trust::All`] it has all records of the build, because every member is asked then.
-    pub fn of(build: Build, trust: Trust<'_>) -> Self {
-        match trust {
-            Trust::All => Self::Trusting(build.bits() as u32 >> 2),
-            Trust::AllBut(_) => {
-                Self::Trusting(xxhash_rust::xxh3::xxh3_64_with_seed(&trust.to_bytes(), build.bits()) as u32 >> 2)
-            }
-            Trust::Nobody(group) => Self::Held(group, build.bits() as u32 & 0x1f_ffff),
-        }
-    }
-}
-
-impl Voiding {
-    /// The time of its first record.
-    pub fn start(self) -> Hlc {
-        match self {
-            Self::Record(Timestamp { hlc, .. }) | Self::From(hlc, _) => hlc,
-        }
-    }
-
-    /// Its encoding in prepares and decrees. Their released types and formats have room only for a
-    /// timestamp to skip, so the kind and the class take the place of a node that does not exist.
-    pub fn to_skip(self) -> Timestamp {
-        let node = NodeId::new(match self {
-            Self::Record(at) => !at.node.number(),
-            Self::From(_, Class::Trusting(hash)) => 0b10 << 30 | hash,
-            Self::From(_, Class::Held(group, build)) => 0b110 << 29 | build << 8 | group.number(),
-        });
-        Timestamp {
-            hlc: self.start(),
-            node,
-        }
-    }
-
-    /// `None` for the skip of an operator. `exists` says whether a node is or was in the cluster.
-    pub fn of_skip(skip: Timestamp, exists: impl Fn(NodeId) -> bool) -> Option<Self> {
-        let (inverted, bits) = (Self::Record(skip).to_skip(), skip.node.number());
-        (!exists(skip.node)).then(|| match bits >> 29 {
-            _ if exists(inverted.node) => Self::Record(inverted),
-            0b100 | 0b101 => Self::From(skip.hlc, Class::Trusting(bits & 0x3fff_ffff)),
-            0b110 => Self::From(skip.hlc, Class::Held(GroupId::new(bits & 0xff), bits >> 8 & 0x1f_ffff)),
-            _ => Self::Record(inverted),
-        })
-    }
-
-    pub fn covers(self, at: Timestamp, transaction: &Transaction) -> bool {
-        let trusts = [Trust::All, Trust::of(&transaction.footprint)];
-        Build::of(transaction).is_some_and(|build| match self {
-            Self::Record(record) => record == at,
-            Self::From(from, class) => from <= at.hlc && trusts.iter().any(|trust| class == Class::of(build, *trust)),
-        })
     }
 }

@@ -20,14 +20,12 @@ use crate::codec;
 use crate::id::TransactionId;
 use crate::key::{Key, KeyRange, Value};
 use crate::limits::ABORT_TEXT_BYTES_MAX;
+use crate::record::{Header, Submitted, legacy};
 use crate::time::{Hlc, Timestamp};
 
 /// The target in the log of what happens to single transactions. Every event has the `id`, so a
 /// transaction can be followed over all nodes.
 pub const LOG_TARGET: &str = "plimsoll::transaction";
-
-/// The name of the thunk in nearly every record.
-pub(crate) const WRAPPER_NAME: &str = "plimsoll.wrapped";
 
 /// The name and version of a registered thunk.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -38,26 +36,12 @@ pub struct ThunkId {
     pub version: u32,
 }
 
-/// A [`ThunkId`] that lies elsewhere, such as in a wrapper. Its name need not be text.
-#[derive(Clone, Copy)]
-pub struct ThunkName<'a> {
-    pub name: &'a [u8],
-    pub(crate) version: u32,
-}
-
-impl ThunkName<'_> {
-    #[inline(always)]
-    pub fn is(self, thunk: &ThunkId) -> bool {
-        self.version == thunk.version && is_same_name(self.name, thunk.name.as_bytes())
-    }
-}
-
 #[doc(hidden)]
 impl ThunkId {
+    /// The same as `==`, without a call for the short names that nearly all thunks have.
     #[inline(always)]
-    pub fn borrowed(&self) -> ThunkName<'_> {
-        let (name, version) = (self.name.as_bytes(), self.version);
-        ThunkName { name, version }
+    pub fn is(&self, other: &Self) -> bool {
+        self.version == other.version && is_same_name(self.name.as_bytes(), other.name.as_bytes())
     }
 }
 
@@ -88,10 +72,7 @@ impl<Context> Decode<Context> for ThunkId {
     fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
         // A value has the encoding of a string, and a short one needs no allocation.
         let (name, version) = <(Value, u32)>::decode(decoder)?;
-        let name = match name.as_bytes() == WRAPPER_NAME.as_bytes() {
-            true => SmolStr::new_static(WRAPPER_NAME),
-            false => SmolStr::new(text_of(name.as_bytes()).map_err(|inner| DecodeError::Utf8 { inner })?),
-        };
+        let name = SmolStr::new(text_of(name.as_bytes()).map_err(|inner| DecodeError::Utf8 { inner })?);
         Ok(Self { name, version })
     }
 }
@@ -144,17 +125,15 @@ impl<Context> Decode<Context> for Footprint {
 
 bincode::impl_borrow_decode!(Footprint);
 
-/// A client's transaction: a thunk and its arguments.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+/// A client's call under its id, with all that the node which accepted it has added.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Transaction {
     /// The client's name for it. One id has at most one effect.
     pub id: TransactionId,
-    /// The code to evaluate.
-    pub thunk: ThunkId,
-    /// The encoded arguments.
-    pub arguments: Value,
-    /// What the thunk may touch, computed from the arguments by the node that accepted it.
+    pub call: Submitted,
+    /// What the call may touch, computed from its arguments and terms.
     pub footprint: Footprint,
+    pub header: Header,
 }
 
 /// A value and the transaction that wrote it.
@@ -183,11 +162,13 @@ impl Record {
     pub fn weight(&self) -> usize {
         const FIXED_BYTES: usize = 64;
         const PER_KEY_BYTES: usize = 8;
-        let footprint = &self.transaction.footprint;
-        let Transaction { thunk, arguments, .. } = &self.transaction;
+        let Transaction { call, footprint, .. } = &self.transaction;
         // Lengths of what is in memory cannot overflow, and the checks would double the cost.
         let add = |weight: usize, key: &Key| weight.wrapping_add(key.len()).wrapping_add(PER_KEY_BYTES);
-        let mut weight = FIXED_BYTES.wrapping_add(thunk.name.len()).wrapping_add(arguments.len());
+        let mut weight = FIXED_BYTES.wrapping_add(legacy::weight(&self.transaction));
+        weight = weight
+            .wrapping_add(call.thunk.name.len())
+            .wrapping_add(call.arguments.len());
         weight = footprint.reads.iter().fold(weight, add);
         weight = footprint.writes.iter().fold(weight, add);
         for range in &footprint.ranges {

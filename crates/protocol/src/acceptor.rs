@@ -7,7 +7,7 @@
 
 use super::decree::{Ballot, Decree};
 use plimsoll_core::encoding::{Decode, Encode};
-use plimsoll_core::time::Timestamp;
+use plimsoll_core::record::Skip;
 
 /// What a member has promised and accepted for the end of one epoch. All of it must be durable
 /// before any node is told of it.
@@ -20,7 +20,7 @@ pub struct Acceptor {
     pub accepted: Option<(Ballot, Decree)>,
     /// The lowest record that any proposer wanted to skip. The member evaluates nothing at or above
     /// it before the epoch has ended.
-    pub waits_before: Option<Timestamp>,
+    pub waits_before: Option<Skip>,
 }
 
 /// The member has promised a higher ballot.
@@ -53,7 +53,7 @@ impl Acceptor {
     ///
     /// Panics if `ballot` passes `promised` but lies below `accepted`. No method leaves the fields
     /// in such a state.
-    pub fn prepare(&mut self, ballot: Ballot, skip: Option<Timestamp>) -> Result<(), Outbid> {
+    pub fn prepare(&mut self, ballot: Ballot, skip: Option<Skip>) -> Result<(), Outbid> {
         if ballot < self.promised {
             return Err(Outbid(self.promised));
         }

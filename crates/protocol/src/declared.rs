@@ -21,7 +21,7 @@ use plimsoll_core::limits::DECLARED_BYTES_MAX;
 use plimsoll_core::thunk::build::Build;
 use plimsoll_core::thunk::job::MAINTENANCE_PREFIX;
 use plimsoll_core::time::{Hlc, Monotonic};
-use plimsoll_core::transaction::{ThunkId, ThunkName, hash_of_name};
+use plimsoll_core::transaction::{ThunkId, hash_of_name};
 
 /// The size of a declaration, or of a thunk in one, without names.
 const FIXED_BYTES: usize = 16;
@@ -129,7 +129,7 @@ impl Declarations {
     /// Whether this node has declared `thunk`, or is about to.
     pub(crate) fn has(&self, thunk: &ThunkId) -> bool {
         let declared = self.known.get(&self.own).map(|declaration| &declaration.thunks);
-        if declared.is_some() && self.unstamped.is_none() && self.is_common(thunk.borrowed()) {
+        if declared.is_some() && self.unstamped.is_none() && self.is_common(thunk) {
             return true;
         }
         let own = self.unstamped.as_ref().or(declared);
@@ -276,7 +276,7 @@ impl Declarations {
         if !self.takes_part() {
             return Verdict::Known;
         }
-        for thunk in required.filter(|thunk| !self.is_common(thunk.borrowed())) {
+        for thunk in required.filter(|thunk| !self.is_common(thunk)) {
             let nodes = self.lacking(&thunk, present.clone());
             if !nodes.is_empty() {
                 return Verdict::Lacking { thunk, nodes };
@@ -290,8 +290,8 @@ impl Declarations {
 
     /// Whether every node that has declared its code has `thunk`.
     #[inline]
-    pub(crate) fn is_common(&self, thunk: ThunkName<'_>) -> bool {
-        let hash = hash_of_name(thunk.name);
+    pub(crate) fn is_common(&self, thunk: &ThunkId) -> bool {
+        let hash = hash_of_name(thunk.name.as_bytes());
         let from = self.common_from[(hash >> 56) as usize];
         let mut candidates = self.common[from.into()..]
             .iter()

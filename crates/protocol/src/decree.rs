@@ -5,12 +5,13 @@
 use std::fmt;
 
 use plimsoll_core::encoding::{Decode, Encode};
+use plimsoll_core::record::Skip;
 
 use super::config::Membership;
 use super::placement::Placement;
 use plimsoll_core::groups::Seating;
 use plimsoll_core::id::{Epoch, NodeId};
-use plimsoll_core::time::{Hlc, Timestamp};
+use plimsoll_core::time::Hlc;
 
 /// The agreed record that ends one epoch and begins the next.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
@@ -29,9 +30,9 @@ pub struct Decree {
     pub coordinators: Vec<NodeId>,
     /// Which nodes operators want as coordinators from now on.
     pub placement: Placement,
-    /// A record of this epoch or an earlier one that all replicas skip from now on. No replica has
-    /// evaluated it, and none will. None: no record is skipped.
-    pub skipped: Option<Timestamp>,
+    /// The records of this epoch or an earlier one that all replicas skip or void from now on. No
+    /// replica has evaluated them, and none will.
+    pub skipped: Option<Skip>,
 }
 
 impl Decree {

@@ -88,6 +88,7 @@ use std::sync::Arc;
 
 use plimsoll_core::encoding::{Decode, Encode};
 use plimsoll_core::groups::Mismatch;
+use plimsoll_core::record::{Encoding, Skip};
 
 use plimsoll_core::id::{Epoch, GroupId, NodeId, RequestId};
 use plimsoll_core::lattice::Digest;
@@ -377,6 +378,22 @@ impl LogEntry {
             Self::Of(_, entry) => entry.records(),
             _ => &[],
         }
+    }
+
+    /// The latest encoding that occurs in it.
+    pub fn encoding(&self) -> Encoding {
+        let of_decree = |decree: &Decree| decree.skipped.map(Skip::encoding);
+        let latest = match self {
+            Self::Records { records, .. } => records.iter().map(|one| one.transaction.header.encoding).max(),
+            Self::Vote { acceptor, .. } => {
+                let accepted = acceptor.accepted.as_ref().and_then(|(_, decree)| of_decree(decree));
+                accepted.max(acceptor.waits_before.map(Skip::encoding))
+            }
+            Self::Decree(decree) => of_decree(decree),
+            Self::Of(_, entry) => Some(entry.encoding()),
+            _ => None,
+        };
+        latest.unwrap_or_default()
     }
 
     /// The log must keep the entry until its floor has reached the first value. The second is about

@@ -12,6 +12,7 @@ use std::time::Duration;
 use plimsoll_core::encoding::{Decode, Encode};
 use plimsoll_core::groups::{Mismatch, PairSum};
 use plimsoll_core::key::Value;
+use plimsoll_core::record::Skip;
 
 use super::decree::{Answer, Ballot, Decree};
 use super::hello::{Acquaintance, Chain, Hello};
@@ -110,9 +111,9 @@ pub struct Prepare {
     pub epoch: Epoch,
     /// The attempt. It also names the node to answer.
     pub ballot: Ballot,
-    /// A record that the proposer wants to skip. The receiver evaluates nothing at or above it
+    /// What the proposer wants to skip or void. The receiver evaluates nothing from there on
     /// before the epoch has ended.
-    pub skip: Option<Timestamp>,
+    pub skip: Option<Skip>,
 }
 
 /// "I have fenced the epoch durably. I shall accept no lower ballot, and my row stays as the answer

@@ -14,7 +14,8 @@ use super::placement::Placement;
 use super::{Bug, Planted};
 use plimsoll_core::id::NodeId;
 use plimsoll_core::quorum::majority;
-use plimsoll_core::time::{Hlc, Monotonic, Timestamp};
+use plimsoll_core::record::Skip;
+use plimsoll_core::time::{Hlc, Monotonic};
 
 /// What the next epoch should have, if this proposer may choose.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -23,7 +24,7 @@ pub(crate) struct Goal {
     pub(crate) coordinators: Vec<NodeId>,
     pub(crate) placement: Placement,
     /// A record that all replicas should skip from then on.
-    pub(crate) skip: Option<Timestamp>,
+    pub(crate) skip: Option<Skip>,
     /// The members that need not agree to that, because they cannot have applied its result alone.
     pub(crate) unasked: Vec<NodeId>,
 }
@@ -62,7 +63,7 @@ enum State {
 /// What a proposer sends to every member, itself included, until the member answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Proposal {
-    Prepare(Ballot, Option<Timestamp>),
+    Prepare(Ballot, Option<Skip>),
     Accept(Ballot, Decree),
 }
 
@@ -293,9 +294,9 @@ fn build<'a>(
         cut.iter().all(|(_, cut)| *cut < start || *cut == Hlc::MAX) || planted.is(Bug::StartBelowPromise),
         "I-6: the next epoch starts at {start}, within the cut {cut:?}"
     );
-    let is_untouched = |record: &Timestamp| {
+    let is_untouched = |skip: &Skip| {
         let mut answers = answers.clone();
-        answers.all(|answer| answer.evaluated < record.hlc) || planted.is(Bug::SkipAboveEvaluatedIgnored)
+        answers.all(|answer| answer.evaluated < skip.start()) || planted.is(Bug::SkipAboveEvaluatedIgnored)
     };
     Decree {
         epoch: ending.epoch.next(),

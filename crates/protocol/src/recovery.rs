@@ -14,6 +14,7 @@ use super::{Acceptor, Divergence, LogEntry, Reach, SyncMark};
 use plimsoll_core::groups::{GroupSet, Layout, Mismatch};
 use plimsoll_core::id::{Epoch, GroupId, NodeId};
 use plimsoll_core::maps::IntoMap;
+use plimsoll_core::record::Skip;
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::Record;
 
@@ -291,7 +292,8 @@ impl Recovered {
 
     /// Whether a decree skips the record at this timestamp.
     pub fn is_skipped(&self, record: Timestamp) -> bool {
-        self.decrees().any(|decree| decree.skipped == Some(record))
+        self.decrees()
+            .any(|decree| decree.skipped == Some(Skip::Record(record)))
     }
 
     /// The members of the last epoch; `None` in the first one.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::config::{NodeConfig, Profile, Start};
 use plimsoll_core::id::{ClusterId, GenesisId, NodeId, StorageId, TransactionId};
+use plimsoll_core::record::Submitted;
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::{Record, ThunkId, Transaction};
 
@@ -25,15 +26,10 @@ pub(crate) fn record(place: u64) -> Arc<Record> {
 
 /// A transaction that differs from others by its number.
 pub(crate) fn transaction(number: u64) -> Transaction {
-    Transaction {
-        id: TransactionId::from_parts(START_MS, [number as u8; 10]),
-        thunk: ThunkId {
-            name: "test".into(),
-            version: 1,
-        },
-        arguments: Default::default(),
-        footprint: Default::default(),
-    }
+    let name = "test".into();
+    let call = Submitted::bare(ThunkId { name, version: 1 }, Default::default());
+    let id = TransactionId::from_parts(START_MS, [number as u8; 10]);
+    Transaction::new(id, call, Default::default())
 }
 
 /// A node of a data centre that believes its own clock.

@@ -62,7 +62,7 @@ impl Traces {
     pub(crate) fn begin(&mut self, transaction: &Transaction, at: Hlc, now: Monotonic) {
         self.open.push_back(Open {
             id: transaction.id,
-            thunk: transaction.submitted_thunk(),
+            thunk: transaction.call.thunk.clone(),
             at,
             began: now,
             stages_us: [0; 3],

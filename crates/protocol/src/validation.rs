@@ -4,6 +4,7 @@
 //! machines depend on them: for example, they search rows and footprints by their order. The
 //! machines themselves check what depends on the receiver: its epoch, its members and its clock.
 
+use plimsoll_core::groups::Region;
 use plimsoll_core::id::{Epoch, NodeId};
 use plimsoll_core::key::{Key, KeyRange};
 use plimsoll_core::lattice::Row;
@@ -147,7 +148,7 @@ fn validate_decree(decree: &Decree) -> Result<(), InvalidMessage> {
         coordinators,
         ..
     } = decree;
-    let is_before = decree.skipped.is_none_or(|skipped| skipped.hlc < decree.start);
+    let is_before = decree.skipped.is_none_or(|skipped| skipped.start() < decree.start);
     let is_placement = decree.placement.is_possible();
     let is_membership = |membership: &Membership| {
         let is_same = (&membership.members, &membership.coordinators) == (members, coordinators);
@@ -191,12 +192,22 @@ fn validate_positions(positions: &[(NodeId, Hlc)]) -> Result<(), InvalidMessage>
 }
 
 fn validate_transaction(transaction: &Transaction, hlc: Hlc) -> Result<(), InvalidMessage> {
-    validate_thunk(&transaction.thunk)?;
+    validate_thunk(&transaction.call.thunk)?;
     let footprint_bytes = validate_footprint(hlc, &transaction.footprint)?;
+    validate_placement(transaction)?;
     // The few bytes for lengths are not counted. So a record that passed the sender's check is
     // never refused here.
-    let bytes = transaction.arguments.as_bytes().len() + footprint_bytes;
+    let bytes = transaction.call.arguments.as_bytes().len() + footprint_bytes;
     at_most("bytes of a record", bytes, limits::RECORD_BYTES_MAX)
+}
+
+fn validate_placement(transaction: &Transaction) -> Result<(), InvalidMessage> {
+    let claims = &transaction.header.placement.claims;
+    at_most("claims of a record", claims.len(), limits::FOOTPRINT_KEYS_MAX)?;
+    claims.iter().try_for_each(|claim| match &claim.region {
+        Region::Partition(_) => Ok(()),
+        Region::Prefix(prefix) => at_most("bytes of a key", prefix.len(), limits::KEY_BYTES_MAX),
+    })
 }
 
 fn validate_thunk(thunk: &ThunkId) -> Result<(), InvalidMessage> {
@@ -230,9 +241,11 @@ fn validate_declared(declared: &Declared) -> Result<(), InvalidMessage> {
 /// Returns the size of all keys in the footprint, in bytes.
 fn validate_footprint(hlc: Hlc, footprint: &Footprint) -> Result<usize, InvalidMessage> {
     let Footprint { reads, ranges, writes } = footprint;
-    let unmarked = footprint.unmarked_reads();
-    let keys = unmarked.len() + ranges.len() + writes.len();
-    at_most("keys and ranges of a footprint", keys, limits::FOOTPRINT_KEYS_MAX)?;
+    at_most(
+        "keys and ranges of a footprint",
+        footprint.len(),
+        limits::FOOTPRINT_KEYS_MAX,
+    )?;
     for (list, place) in [
         ("reads", first_not_above(reads, |key| key)),
         ("ranges", first_not_above(ranges, |range| range)),
@@ -243,7 +256,7 @@ fn validate_footprint(hlc: Hlc, footprint: &Footprint) -> Result<usize, InvalidM
         }
     }
     let ends = ranges.iter().filter_map(KeyRange::end);
-    let keys = unmarked.iter().chain(writes).chain(ranges.iter().map(KeyRange::start));
+    let keys = reads.iter().chain(writes).chain(ranges.iter().map(KeyRange::start));
     keys.chain(ends).map(Key::len).try_fold(0, |bytes, length| {
         at_most("bytes of a key", length, limits::KEY_BYTES_MAX)?;
         Ok(bytes + length)
@@ -266,6 +279,7 @@ fn first_not_above<T, K: Ord>(list: &[T], by: impl Fn(&T) -> &K) -> Option<usize
 
 #[cfg(test)]
 mod tests {
+    use plimsoll_core::record::Submitted;
     use std::sync::Arc;
 
     use super::super::placement::Placement;
@@ -284,19 +298,21 @@ mod tests {
     fn record(bits: u64) -> Record {
         Record {
             hlc: at(bits),
-            transaction: Transaction {
-                id: TransactionId::from_u128(bits.into()),
-                thunk: ThunkId {
-                    name: "put".into(),
-                    version: 1,
-                },
-                arguments: "arguments".into(),
-                footprint: Footprint {
+            transaction: Transaction::new(
+                TransactionId::from_u128(bits.into()),
+                Submitted::bare(
+                    ThunkId {
+                        name: "put".into(),
+                        version: 1,
+                    },
+                    "arguments".into(),
+                ),
+                Footprint {
                     reads: vec!["a".into(), "b".into()],
                     ranges: vec![KeyRange::new("c".into(), "d".into()), KeyRange::from("e".into())],
                     writes: vec!["a".into(), "z".into()],
                 },
-            },
+            ),
         }
     }
 
@@ -376,14 +392,14 @@ mod tests {
         let key = |bytes| Key::new(vec![b'z'; bytes]);
         let largest = |record: &mut Record| {
             let transaction = &mut record.transaction;
-            transaction.thunk.name = "n".repeat(limits::THUNK_NAME_BYTES_MAX).into();
+            transaction.call.thunk.name = "n".repeat(limits::THUNK_NAME_BYTES_MAX).into();
             transaction.footprint = Footprint {
                 reads: vec![key(limits::KEY_BYTES_MAX)],
                 ranges: vec![KeyRange::new("a".into(), key(limits::KEY_BYTES_MAX))],
                 writes: vec![],
             };
             let footprint_bytes = 2 * limits::KEY_BYTES_MAX + 1;
-            transaction.arguments = Value::new(vec![0; limits::RECORD_BYTES_MAX - footprint_bytes]);
+            transaction.call.arguments = Value::new(vec![0; limits::RECORD_BYTES_MAX - footprint_bytes]);
         };
         let mut record = record(5);
         largest(&mut record);
@@ -402,7 +418,7 @@ mod tests {
         });
         assert_eq!(what_of(refused), "bytes of a key");
         let name = "n".repeat(limits::THUNK_NAME_BYTES_MAX + 1);
-        let refused = refusal(|record| record.transaction.thunk.name = name.into());
+        let refused = refusal(|record| record.transaction.call.thunk.name = name.into());
         assert_eq!(what_of(refused), "bytes of a thunk's name");
         let refused = refusal(|record| {
             let numbers = 0..limits::FOOTPRINT_KEYS_MAX as u32 + 1;
@@ -490,7 +506,7 @@ mod tests {
                 ..decree.clone()
             },
             Decree {
-                skipped: Some(Timestamp::last_at(at(9))),
+                skipped: Some(plimsoll_core::record::Skip::Record(Timestamp::last_at(at(9)))),
                 ..decree.clone()
             },
             Decree {

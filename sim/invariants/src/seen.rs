@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
 use plimsoll_core::id::{NodeId, RequestId, TransactionId};
 use plimsoll_core::quorum::majority;
 use plimsoll_core::time::{Hlc, Timestamp};
@@ -42,8 +44,12 @@ impl Issued {
 fn print(record: &Record) -> u64 {
     let transaction = &record.transaction;
     let footprint = &transaction.footprint;
-    let mut print = xxh3_64_with_seed(transaction.arguments.as_bytes(), u64::from(transaction.thunk.version));
-    print = xxh3_64_with_seed(transaction.thunk.name.as_bytes(), print);
+    let mut print = xxh3_64_with_seed(
+        transaction.call.arguments.as_bytes(),
+        u64::from(transaction.call.thunk.version),
+    );
+    print = xxh3_64_with_seed(transaction.call.thunk.name.as_bytes(), print);
+    print ^= BuildHasherDefault::<DefaultHasher>::default().hash_one((transaction.call.form(), &transaction.header));
     for keys in [&footprint.reads, &footprint.writes] {
         print = print.rotate_left(1) ^ keys.len() as u64;
         for key in keys {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use plimsoll_core::id::{NodeId, RequestId, TransactionId};
 use plimsoll_core::key::Value;
+use plimsoll_core::record::Submitted;
 use plimsoll_core::time::{Hlc, Monotonic, Now, Timestamp, WallTime};
 use plimsoll_core::transaction::{Footprint, Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_protocol::message::Message;
@@ -345,15 +346,17 @@ fn answer_read(request: RequestId, at: Hlc, host: &Host, history: &mut History, 
 }
 
 fn transaction(number: u64) -> Transaction {
-    Transaction {
-        id: TransactionId::from_u128(number.into()),
-        thunk: ThunkId {
-            name: "t".into(),
-            version: 1,
-        },
-        arguments: Value::default(),
-        footprint: Footprint::default(),
-    }
+    Transaction::new(
+        TransactionId::from_u128(number.into()),
+        Submitted::bare(
+            ThunkId {
+                name: "t".into(),
+                version: 1,
+            },
+            Value::default(),
+        ),
+        Footprint::default(),
+    )
 }
 
 fn words(panic: &(dyn Any + Send)) -> String {

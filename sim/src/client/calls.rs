@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use plimsoll::query::ReadMode;
 use plimsoll_core::groups::steering::destination;
-use plimsoll_core::thunk::Wrapped;
+use plimsoll_core::record::Terms;
 use plimsoll_engine::client::admit_call;
 use plimsoll_workload::history::function;
 
@@ -175,26 +175,23 @@ impl Fleet {
     /// Makes a request and its message. A transaction gets a new id, unless it is a later attempt.
     fn named(&mut self, now_us: u64, client: usize, ask: Ask) -> (Request, RequestBody) {
         match ask {
-            Ask::Submit { thunk, arguments } => {
+            Ask::Submit(call) => {
                 let made_us = self.settings.wall_start_us + now_us - self.draw_age(client);
-                let wrapped = Wrapped::of(&thunk, &arguments);
-                let later = wrapped.as_ref().and_then(|wrapped| wrapped.attempt_id());
+                let later = call.terms().and_then(Terms::attempt_id);
                 let id = later.unwrap_or_else(|| self.slots[client].transaction_id(made_us));
-                let registry = self.wrapping.as_ref().filter(|_| wrapped.is_none());
+                let registry = self.wrapping.as_ref().filter(|_| call.terms().is_none());
                 // As a handle does, so that a call with declared keys needs no further group.
-                let declaring = registry.filter(|registry| !registry.finds_keys(&thunk));
-                let steered = declaring.and_then(|registry| destination(registry, id, (&thunk, &arguments)));
+                let (thunk, arguments) = (&call.thunk, &call.arguments);
+                let declaring = registry.filter(|registry| !registry.finds_keys(thunk));
+                let steered = declaring.and_then(|registry| destination(registry, id, (thunk, arguments)));
                 let id = steered.map_or(id, |steering| steering.id);
                 // An invalid call stays as it is, and its node refuses it.
-                let (thunk, arguments) = registry
-                    .and_then(|registry| admit_call(registry, id, &thunk, &arguments).ok())
-                    .map_or((thunk, arguments), |wrapped| (wrapped.thunk, wrapped.arguments));
-                let request = Request::Submit {
-                    id,
-                    thunk: thunk.clone(),
-                    arguments: arguments.clone(),
-                };
-                (request, RequestBody::Submit { id, thunk, arguments })
+                let admitted = registry.and_then(|registry| admit_call(registry, id, thunk, arguments).ok());
+                let call = admitted.map_or(call, |transaction| transaction.call);
+                (
+                    Request::Submit { id, call: call.clone() },
+                    RequestBody::Submit { id, call },
+                )
             }
             Ask::Read { mode, query } => (Request::Read, RequestBody::Read { mode, query }),
             Ask::Pause(time) => unreachable!("a pause of {time:?} is not sent"),

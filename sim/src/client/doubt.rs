@@ -8,10 +8,10 @@
 //! the first answer.
 
 use plimsoll::id::TransactionId;
-use plimsoll::key::Value;
 use plimsoll::thunk::Resolution;
 use plimsoll::time::Timestamp;
-use plimsoll_core::transaction::{Abort, Outcome, Settlement, ThunkId};
+use plimsoll_core::record::Submitted;
+use plimsoll_core::transaction::{Abort, Outcome, Settlement};
 use plimsoll_engine::client;
 use plimsoll_engine::executor::{Known, Status};
 
@@ -62,8 +62,7 @@ pub(super) enum Pursuit {
 pub(super) enum Request {
     Submit {
         id: TransactionId,
-        thunk: ThunkId,
-        arguments: Value,
+        call: Submitted,
     },
     /// A read, which is never repeated.
     Read,
@@ -198,7 +197,7 @@ impl Fleet {
         let open = self.open_of(client);
         open.calls.push(call);
         open.latest = call;
-        let Request::Submit { id, thunk, arguments } = &open.request else {
+        let Request::Submit { id, call: submitted } = &open.request else {
             unreachable!("only transactions are asked for again");
         };
         let id = match open.pursuit {
@@ -208,8 +207,7 @@ impl Fleet {
         let body = match open.pursuit {
             None | Some(Pursuit::Retry) => RequestBody::Submit {
                 id,
-                thunk: thunk.clone(),
-                arguments: arguments.clone(),
+                call: submitted.clone(),
             },
             Some(Pursuit::Resolve(resolver)) => RequestBody::Resolve {
                 id: resolver,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Record, Settlement, Transaction};
-use plimsoll_engine::client::{admit, resolve};
+use plimsoll_engine::client::{admit_submitted, resolve};
 use plimsoll_engine::executor::SerialExecutor;
 use plimsoll_protocol::Batch;
 use plimsoll_store::MemoryVersions;
@@ -163,12 +163,10 @@ impl<S: FnMut(u64, usize, &ClientRequest) -> Reaction> Fake<S> {
         self.issued = self.issued.next().max(wall);
         let hlc = self.issued;
         let transaction = match body {
-            RequestBody::Submit { id, thunk, arguments } => {
-                match admit(self.executor.registry(), id, thunk, arguments) {
-                    Ok(transaction) => transaction,
-                    Err(error) => return ResponseBody::Refused(error.to_string()),
-                }
-            }
+            RequestBody::Submit { id, call } => match admit_submitted(self.executor.registry(), id, call) {
+                Ok(transaction) => transaction,
+                Err(error) => return ResponseBody::Refused(error.to_string()),
+            },
             RequestBody::Resolve { id, target } => resolve(id, target),
             RequestBody::Status { id } => return ResponseBody::Status(self.executor.status(id)),
             RequestBody::Read { query, .. } => {

@@ -14,7 +14,8 @@ use plimsoll::id::TransactionId;
 use plimsoll::key::Value;
 use plimsoll::query::{Query, ReadMode};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll::transaction::{Abort, ThunkId};
+use plimsoll::transaction::Abort;
+use plimsoll_core::record::Submitted;
 use plimsoll_workload::history::MicroOperation;
 use plimsoll_workload::random::Stream;
 use plimsoll_workload::{Call, Work, Workload};
@@ -139,12 +140,7 @@ pub enum Next {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Ask {
     /// A transaction, under a new id.
-    Submit {
-        /// The registered code.
-        thunk: ThunkId,
-        /// Its encoded arguments.
-        arguments: Value,
-    },
+    Submit(Submitted),
     /// A read.
     Read {
         /// The snapshot to read.
@@ -237,10 +233,9 @@ impl Script for OneRequest {
 impl OneRequest {
     fn ask(&self) -> Ask {
         match (&self.call.work, self.mode) {
-            (Work::Transaction { thunk, arguments }, None) => Ask::Submit {
-                thunk: thunk.clone(),
-                arguments: arguments.clone(),
-            },
+            (Work::Transaction { thunk, arguments }, None) => {
+                Ask::Submit(Submitted::bare(thunk.clone(), arguments.clone()))
+            }
             (Work::Read, Some(mode)) => Ask::Read {
                 mode,
                 query: self.call.query(),

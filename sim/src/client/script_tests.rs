@@ -5,6 +5,7 @@ use plimsoll::key::{Key, Value};
 use plimsoll::query::{Query, ReadMode};
 use plimsoll::thunk::CompareAndSet;
 use plimsoll::transaction::{Abort, ThunkId};
+use plimsoll_core::record::Submitted;
 use plimsoll_workload::check::{Checks, Observed, Workload};
 use plimsoll_workload::history::{MicroOperation, Phase};
 use plimsoll_workload::random::Stream;
@@ -85,10 +86,8 @@ impl Script for Swap {
                     expected: self.read.map(stored),
                     new: Some(stored(self.value)),
                 };
-                Next::Ask(Ask::Submit {
-                    thunk: ThunkId::of::<CompareAndSet>(),
-                    arguments: plimsoll_engine::client::arguments(&thunk).unwrap(),
-                })
+                let arguments = plimsoll_engine::client::arguments(&thunk).unwrap();
+                Next::Ask(Ask::Submit(Submitted::bare(ThunkId::of::<CompareAndSet>(), arguments)))
             }
             Reply::Aborted(Abort::Refused(_)) => self.read(),
             Reply::Committed { at, .. } => Next::Done(Ending {

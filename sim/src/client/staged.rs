@@ -166,16 +166,14 @@ impl StagedScript {
             .take()
             .ok_or("a stage awaits something else than its reads")?;
         self.asked = Some(id);
-        self.is_end = matches!(&asked, Asked::Submit(transaction) if transaction.thunk != ThunkId::of::<Reserve>());
+        self.is_end =
+            matches!(&asked, Asked::Submit(transaction) if transaction.call.thunk != ThunkId::of::<Reserve>());
         let ask = match asked {
             Asked::Read(mode, query) => Ask::Read { mode, query },
             Asked::Pause(time) => Ask::Pause(time),
             Asked::Submit(transaction) => {
                 self.invoked = self.noted.steps().invoked;
-                Ask::Submit {
-                    thunk: transaction.thunk,
-                    arguments: transaction.arguments,
-                }
+                Ask::Submit(transaction.call)
             }
         };
         Ok(Next::Ask(ask))

@@ -11,7 +11,7 @@ use plimsoll::transaction::Outcome;
 use plimsoll::transaction::ThunkId;
 use plimsoll_core::action::steps::StepOf;
 use plimsoll_core::codec;
-use plimsoll_core::thunk::{Registry, Thunk, Wrapped, unwrapped};
+use plimsoll_core::thunk::{Registry, Submitted, Thunk};
 
 use super::words::{Tables, in_words};
 
@@ -88,14 +88,13 @@ impl Kinds {
     }
 
     /// Writes a call in words.
-    pub(super) fn call(&self, thunk: &ThunkId, arguments: &Value) -> String {
-        let (inner, inner_arguments) = unwrapped(thunk, arguments);
-        let is_staged = Wrapped::of(thunk, arguments).map_or(inner != *thunk, |wrapped| wrapped.is_staged());
-        let how = if is_staged { "staged " } else { "" };
-        let told = self.thunks.get(&inner).map(|kind| (kind.arguments)(&inner_arguments));
+    pub(super) fn call(&self, call: &Submitted) -> String {
+        let (thunk, arguments) = (&call.thunk, &call.arguments);
+        let how = if call.is_staged() { "staged " } else { "" };
+        let told = self.thunks.get(thunk).map(|kind| (kind.arguments)(arguments));
         match told {
-            Some(Ok(told)) => format!("{how}{} {told}", inner.name),
-            _ => format!("{how}{} {inner_arguments:?}", inner.name),
+            Some(Ok(told)) => format!("{how}{} {told}", thunk.name),
+            _ => format!("{how}{} {arguments:?}", thunk.name),
         }
     }
 

@@ -39,6 +39,7 @@ use plimsoll::thunk::{Registry, Thunk};
 use plimsoll::transaction::{Abort, ThunkId};
 use plimsoll::{Stage, Staging};
 use plimsoll_core::action::steps::StepOf;
+use plimsoll_core::record::Submitted;
 use plimsoll_engine::client::arguments;
 use plimsoll_workload::check::Verdict;
 use serde::de::DeserializeOwned;
@@ -241,8 +242,7 @@ impl Kit {
         let table = table.into();
         self.setup.push(scripts::Drawn {
             name: table.name(),
-            thunk: table.thunk(),
-            arguments: Default::default(),
+            call: Submitted::bare(table.thunk(), Default::default()),
             finds_keys: true,
         });
         self.kinds.tables.add_registered(table.clone());
@@ -643,11 +643,10 @@ impl Kit {
 
 /// Encodes a thunk. Panics if serde refuses the type, which the author of the thunk must correct.
 fn drawn<T: Thunk>(thunk: &T) -> Drawn {
-    let arguments = arguments(thunk);
+    let arguments = arguments(thunk).unwrap_or_else(|error| panic!("{} cannot be encoded: {error}", T::NAME));
     Drawn {
         name: T::NAME,
-        thunk: ThunkId::of::<T>(),
-        arguments: arguments.unwrap_or_else(|error| panic!("{} cannot be encoded: {error}", T::NAME)),
+        call: Submitted::bare(ThunkId::of::<T>(), arguments),
         finds_keys: T::FINDS_KEYS,
     }
 }

@@ -74,8 +74,8 @@ impl Prepared {
         let Some((id, drawn)) = self.waiting.front().cloned() else {
             return self.fleet.start(actions);
         };
-        let Drawn { thunk, arguments, .. } = drawn;
-        let body = RequestBody::Submit { id, thunk, arguments };
+        let Drawn { call, .. } = drawn;
+        let body = RequestBody::Submit { id, call };
         let request = ClientRequest {
             client: STEWARD,
             call: u64::MAX - self.attempts as u64,

@@ -22,16 +22,17 @@ use plimsoll::transaction::{Abort, Outcome, ThunkId, Versioned};
 use plimsoll_core::codec::decode_plain;
 use plimsoll_core::codec::value::annex::is_expired_row;
 use plimsoll_core::groups::{GroupId, Layout, Route};
+use plimsoll_core::record::Submitted;
 use plimsoll_core::record::stamp;
 use plimsoll_core::thunk::build::{Active, Build, active_in};
-use plimsoll_core::thunk::{DeleteRange, Effects, Portion, Registry, View as _, unwrapped};
+use plimsoll_core::thunk::{DeleteRange, Effects, Level, Portion, Registry, View as _};
 use plimsoll_core::transaction::Transaction;
-use plimsoll_engine::client::admit;
+use plimsoll_engine::client::admit_submitted;
 use plimsoll_workload::check::ReplicaTrace;
 
 use super::invariant::Invariants;
 use super::kinds::Kinds;
-use super::seen::{Seen, Sight, Submitted};
+use super::seen::{Seen, Sent, Sight};
 use super::state::{Entries, Reads, Replayed, State, Watched};
 use super::words::seconds;
 use crate::client::Reply;
@@ -145,26 +146,21 @@ impl Replay<'_> {
 
     /// The group whose replicas tell of a transaction; `None` without groups.
     fn home(&self, at: Timestamp, id: TransactionId) -> Option<GroupId> {
-        let (layout, Submitted::Thunk { thunk, arguments }) = (self.layout?, self.seen.submitted.get(&id)?) else {
+        let (layout, Sent::Call(call)) = (self.layout?, self.seen.submitted.get(&id)?) else {
             return Some(GroupId::FIRST);
         };
-        let transaction = self.admitted((at, id), thunk, arguments).ok()?;
+        let transaction = self.admitted((at, id), call).ok()?;
         Some(Route::of(&transaction, layout.at(at.hlc).map()).home)
     }
 
     /// The transaction as its coordinator has logged it.
-    fn admitted(
-        &self,
-        (at, id): (Timestamp, TransactionId),
-        thunk: &ThunkId,
-        arguments: &Value,
-    ) -> Result<Transaction, String> {
+    fn admitted(&self, (at, id): (Timestamp, TransactionId), call: &Submitted) -> Result<Transaction, String> {
         if let Some(noted) = self.seen.records.get(&at) {
             return Ok(noted.clone());
         }
         let mut transaction =
-            admit(&self.registries[0], id, thunk.clone(), arguments.clone()).map_err(|error| error.to_string())?;
-        stamp(&mut transaction);
+            admit_submitted(&self.registries[0], id, call.clone()).map_err(|error| error.to_string())?;
+        stamp(&mut transaction, Level::CURRENT);
         if let Some(layout) = self.layout {
             layout.mark(&mut transaction);
             plimsoll_core::groups::steering::mark_home(layout, &mut transaction);
@@ -203,7 +199,7 @@ impl Replay<'_> {
                 result.mismatch(|| format!("{id} was evaluated at {at}, but no client submitted it"));
                 return;
             }
-            Some(Submitted::Resolve { target }) => {
+            Some(Sent::Resolve { target }) => {
                 let cancelled = || (at, Outcome::Aborted(Abort::Cancelled { by: id }));
                 result.outcomes.entry(*target).or_insert_with(cancelled);
                 // The output of a resolving transaction is not compared: it is about the other
@@ -215,9 +211,9 @@ impl Replay<'_> {
                 writes: BTreeMap::new(),
                 cost: 0,
             },
-            Some(Submitted::Thunk { thunk, arguments }) => {
-                let evaluated = self.admitted((at, id), thunk, arguments).and_then(|transaction| {
-                    let build = Build::of(&transaction);
+            Some(Sent::Call(call)) => {
+                let evaluated = self.admitted((at, id), call).and_then(|transaction| {
+                    let build = transaction.header.build;
                     let is_call = !is_switch(&transaction);
                     if build.is_some()
                         && is_call
@@ -250,10 +246,10 @@ impl Replay<'_> {
         let writes = with_deleted_ranges(writes, replayed);
         let active = writes.get(&Active::key()).and_then(|value| Active::of(value.as_ref()?));
         result.switches.extend(active.map(|active| (at.hlc, active.build)));
-        if let Some(Submitted::Thunk { thunk, arguments }) = self.seen.submitted.get(&id)
+        if let Some(Sent::Call(call)) = self.seen.submitted.get(&id)
             && !self.is_implicit(at)
         {
-            let most = result.costs.entry(unwrapped(thunk, arguments).0).or_default();
+            let most = result.costs.entry(call.thunk.clone()).or_default();
             *most = cost.max(*most);
         }
         let changed = writes.iter().map(|(key, after)| Changed {
@@ -305,8 +301,8 @@ impl Replay<'_> {
     /// Writes a transaction in words.
     pub(super) fn submitted(&self, id: TransactionId) -> String {
         match self.seen.submitted.get(&id) {
-            Some(Submitted::Thunk { thunk, arguments }) => self.kinds.call(thunk, arguments),
-            Some(Submitted::Resolve { target }) => format!("resolve {target}"),
+            Some(Sent::Call(call)) => self.kinds.call(call),
+            Some(Sent::Resolve { target }) => format!("resolve {target}"),
             None => id.to_string(),
         }
     }
@@ -333,11 +329,10 @@ impl Replay<'_> {
 
     /// Writes the output of a transaction in words.
     pub(super) fn output(&self, id: TransactionId, output: &Value) -> String {
-        let Some(Submitted::Thunk { thunk, arguments }) = self.seen.submitted.get(&id) else {
+        let Some(Sent::Call(call)) = self.seen.submitted.get(&id) else {
             return format!("{output:?}");
         };
-        let (thunk, _) = unwrapped(thunk, arguments);
-        self.kinds.output(&thunk, output).unwrap_or_else(|why| why)
+        self.kinds.output(&call.thunk, output).unwrap_or_else(|why| why)
     }
 }
 
@@ -425,7 +420,7 @@ mod tests {
         );
         let timestamp = Timestamp { hlc: second(3), node };
         let seen = Seen {
-            submitted: [(id, Submitted::Thunk { thunk, arguments })].into(),
+            submitted: [(id, Sent::Call(Submitted::bare(thunk, arguments)))].into(),
             positions: [(timestamp, id)].into(),
             ..Seen::default()
         };

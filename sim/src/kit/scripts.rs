@@ -7,13 +7,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use plimsoll::id::TransactionId;
-use plimsoll::key::Value;
 use plimsoll::query::ReadMode;
-use plimsoll::transaction::{Abort, ThunkId};
+use plimsoll::transaction::Abort;
 use plimsoll::{Stage, Staging};
 use plimsoll_core::action::steps::Step;
-use plimsoll_core::thunk::called::Called;
-use plimsoll_core::thunk::{Registry, Thunk, unwrapped};
+use plimsoll_core::record::Submitted;
+use plimsoll_core::thunk::{Registry, Thunk};
 use plimsoll_engine::client::admit_call;
 use plimsoll_workload::history::MicroOperation;
 use plimsoll_workload::random::{Seed, Stream};
@@ -21,7 +20,7 @@ use plimsoll_workload::random::{Seed, Stream};
 use super::actions::{Crew, Mock, WorkerTurn};
 use super::kinds::Kinds;
 use super::memory::Memory;
-use super::seen::{Seen, Sight, Submitted, entries_of, everything};
+use super::seen::{Seen, Sent, Sight, entries_of, everything};
 use super::timetable::Departure;
 use crate::client::{Ask, Ending, Event, Next, Noted, Reply, Script, Scripts, StagedScript, Turn, new_id};
 
@@ -33,20 +32,23 @@ const REST_US: u64 = 50_000;
 pub(super) struct Drawn {
     /// The name of its thunk.
     pub(super) name: &'static str,
-    pub(super) thunk: ThunkId,
-    pub(super) arguments: Value,
+    pub(super) call: Submitted,
     /// Whether it has no declared keys.
     pub(super) finds_keys: bool,
 }
 
 impl Drawn {
-    /// The record in which a handle would submit it first. It stays as it is if it is not valid,
+    /// The call as a handle would submit it first. It stays as it is if it is not valid,
     /// which its node will say.
-    pub(super) fn wrapped(self, registry: &Registry) -> Self {
-        match admit_call(registry, TransactionId::from_u128(0), &self.thunk, &self.arguments) {
+    pub(super) fn with_terms(self, registry: &Registry) -> Self {
+        match admit_call(
+            registry,
+            TransactionId::from_u128(0),
+            &self.call.thunk,
+            &self.call.arguments,
+        ) {
             Ok(transaction) => Self {
-                thunk: transaction.thunk,
-                arguments: transaction.arguments,
+                call: transaction.call,
                 finds_keys: false,
                 ..self
             },
@@ -91,16 +93,16 @@ pub(super) struct Setting {
 impl Setting {
     /// The script of a transaction without declared keys.
     fn open(&self, drawn: Drawn, random: &mut Stream) -> StagedScript {
-        let called = (drawn.thunk, drawn.arguments);
+        let called = (drawn.call.thunk, drawn.call.arguments);
         StagedScript::alone(drawn.name, &self.registry, new_id(random), self.staging.clone(), called)
     }
 
     /// Gives arguments their names, as a handle does for a node of another build.
-    pub(super) fn name(&self, thunk: &ThunkId, arguments: &mut Value) {
+    pub(super) fn name(&self, call: &mut Submitted) {
         if self.meets_other_builds
-            && let Some(named) = Called(&self.registry, thunk, arguments).by_name()
+            && let Some(named) = self.registry.by_name(&call.thunk, &call.arguments)
         {
-            *arguments = named;
+            call.arguments = named;
         }
     }
 }
@@ -172,7 +174,7 @@ impl KitScripts {
             Draw::Thunk(draw) => {
                 let drawn = draw(random, &Memory::new(&self.seen.borrow(), client))?;
                 if !drawn.finds_keys {
-                    let drawn = drawn.wrapped(&setting.registry);
+                    let drawn = drawn.with_terms(&setting.registry);
                     return Some(Box::new(Submission { drawn, setting, seen }));
                 }
                 setting.open(drawn, random)
@@ -266,17 +268,14 @@ impl Script for Submission {
     fn next(&mut self, event: Event) -> Result<Next, String> {
         let (id, reply) = match event {
             Event::Begin => {
-                let Drawn {
-                    thunk, mut arguments, ..
-                } = self.drawn.clone();
-                self.setting.name(&thunk, &mut arguments);
-                return Ok(Next::Ask(Ask::Submit { thunk, arguments }));
+                let mut call = self.drawn.call.clone();
+                self.setting.name(&mut call);
+                return Ok(Next::Ask(Ask::Submit(call)));
             }
             Event::Replied { id, reply } => (id, reply),
         };
         if let Reply::Committed { output, .. } = &reply {
-            let (thunk, _) = unwrapped(&self.drawn.thunk, &self.drawn.arguments);
-            self.setting.kinds.output(&thunk, output)?;
+            self.setting.kinds.output(&self.drawn.call.thunk, output)?;
         }
         let end = reply.end();
         let id = id.expect("the one request is a submission");
@@ -310,17 +309,14 @@ impl Script for InStages {
     fn next(&mut self, event: Event) -> Result<Next, String> {
         if let Event::Replied { id: Some(id), reply } = &event {
             let mut seen = self.seen.borrow_mut();
-            if let (Reply::Committed { output, .. }, Some(Submitted::Thunk { thunk, arguments })) =
-                (reply, seen.submitted.get(id))
-            {
-                let (thunk, _) = unwrapped(thunk, arguments);
-                self.setting.kinds.output(&thunk, output)?;
+            if let (Reply::Committed { output, .. }, Some(Sent::Call(call))) = (reply, seen.submitted.get(id)) {
+                self.setting.kinds.output(&call.thunk, output)?;
             }
             seen.replies.insert(*id, reply.clone());
         }
         let mut next = self.stages.next(event)?;
-        if let Next::Ask(Ask::Submit { thunk, arguments }) = &mut next {
-            self.setting.name(thunk, arguments);
+        if let Next::Ask(Ask::Submit(call)) = &mut next {
+            self.setting.name(call);
         }
         Ok(next)
     }

@@ -11,7 +11,6 @@ use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll_core::groups::implied::implied_rules;
 use plimsoll_core::thunk::build::Build;
-use plimsoll_core::thunk::unwrapped;
 use plimsoll_core::transaction::{Abort, Outcome, ThunkId, Transaction};
 use plimsoll_invariants::placement::has_wrong_home;
 use plimsoll_workload::check::{self, Checks, Verdict, Violation};
@@ -24,7 +23,7 @@ use super::kinds::Kinds;
 use super::prepared::Prepared;
 use super::replay::{Outcomes, Replay, is_switch};
 use super::scripts::{Drawn, FINAL_READ, KitScripts, Setting};
-use super::seen::{Seen, Sight, Submitted};
+use super::seen::{Seen, Sent, Sight};
 use super::state::State;
 use super::timetable::Departure;
 use super::told::Told;
@@ -190,17 +189,12 @@ impl Kit {
                 tables.chain(restore(rows)).collect()
             }
         };
-        let mut setup = Vec::from_iter(steps.into_iter().map(|drawn| drawn.wrapped(&registries[0])));
+        let mut setup = Vec::from_iter(steps.into_iter().map(|drawn| drawn.with_terms(&registries[0])));
         // A switch declares the tables.
         setup.retain(|drawn| {
-            self.next.is_none()
-                || registries[0]
-                    .tables()
-                    .all(|table| table.thunk() != unwrapped(&drawn.thunk, &drawn.arguments).0)
+            self.next.is_none() || registries[0].tables().all(|table| table.thunk() != drawn.call.thunk)
         });
-        setup
-            .iter_mut()
-            .for_each(|drawn| builds[0].name(&drawn.thunk, &mut drawn.arguments));
+        setup.iter_mut().for_each(|drawn| builds[0].name(&mut drawn.call));
         let mut clients = Prepared::new(fleet, Rc::clone(&seen), &setup, members, start_unix_ms, random);
         self.next.as_ref().inspect(|_| clients.await_switch());
         let mut world = World::new(scenario, Seed(seed), clients, &registries[0])?;
@@ -274,11 +268,7 @@ impl Kit {
         let skipped = seen.skipped.len() as u64;
         run.faults.extend((skipped > 0).then_some(("call-skipped", skipped)));
         let own = seen.records.values().filter(|one| is_of_nodes(one)).cloned();
-        let own = BTreeMap::from_iter(own.map(
-            |Transaction {
-                 id, thunk, arguments, ..
-             }| (id, Submitted::Thunk { thunk, arguments }),
-        ));
+        let own = BTreeMap::from_iter(own.map(|Transaction { id, call, .. }| (id, Sent::Call(call))));
         let job_ids: Vec<_> = own.keys().copied().collect();
         seen.submitted.extend(own);
         let checks = Checks::new(check::Workload::Mixed).without("strict-serializability");
@@ -385,7 +375,10 @@ impl Kit {
     }
 
     fn is_table(&self, step: &Drawn) -> bool {
-        self.kinds.registered.iter().any(|table| table.thunk() == step.thunk)
+        self.kinds
+            .registered
+            .iter()
+            .any(|table| table.thunk() == step.call.thunk)
     }
 
     /// Whether the nodes have builds. The first switch declares all tables at once, so a set-up that

@@ -4,10 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll::id::TransactionId;
-use plimsoll::key::{Key, KeyRange, Value};
+use plimsoll::key::{Key, KeyRange};
 use plimsoll::query::{Query, Scan};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll_core::transaction::{ThunkId, Transaction};
+use plimsoll_core::record::Submitted;
+use plimsoll_core::transaction::Transaction;
 
 use super::state::Entries;
 use super::timetable::Departure;
@@ -20,7 +21,7 @@ pub(super) struct Seen {
     /// The poison calls that were skipped.
     pub(super) skipped: BTreeSet<Timestamp>,
     /// Every transaction that was sent, by its id.
-    pub(super) submitted: BTreeMap<TransactionId, Submitted>,
+    pub(super) submitted: BTreeMap<TransactionId, Sent>,
     /// The transactions of thunks that each client sent, oldest first.
     pub(super) by_client: BTreeMap<usize, Vec<TransactionId>>,
     /// The transactions that clients began, in the order of time. A staged one is there once.
@@ -39,9 +40,9 @@ pub(super) struct Seen {
 
 /// What was sent as a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Submitted {
+pub(super) enum Sent {
     /// A thunk of the kit.
-    Thunk { thunk: ThunkId, arguments: Value },
+    Call(Submitted),
     /// A built-in transaction that cancels another one unless that has an outcome.
     Resolve { target: TransactionId },
 }
@@ -60,14 +61,11 @@ impl Seen {
         for action in actions {
             let Action::Send { request, .. } = action else { continue };
             let (id, submitted) = match &request.body {
-                RequestBody::Submit { id, thunk, arguments } => {
-                    let (thunk, arguments) = (thunk.clone(), arguments.clone());
-                    (*id, Submitted::Thunk { thunk, arguments })
-                }
-                RequestBody::Resolve { id, target } => (*id, Submitted::Resolve { target: *target }),
+                RequestBody::Submit { id, call } => (*id, Sent::Call(call.clone())),
+                RequestBody::Resolve { id, target } => (*id, Sent::Resolve { target: *target }),
                 RequestBody::Status { .. } | RequestBody::Read { .. } => continue,
             };
-            let is_thunk = matches!(submitted, Submitted::Thunk { .. });
+            let is_thunk = matches!(submitted, Sent::Call(_));
             if self.submitted.insert(id, submitted).is_none() && is_thunk {
                 self.by_client.entry(request.client).or_default().push(id);
             }

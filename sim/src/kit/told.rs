@@ -6,9 +6,8 @@ use plimsoll::time::Timestamp;
 use plimsoll::transaction::Outcome;
 use plimsoll::transaction::ThunkId;
 use plimsoll_core::codec;
-use plimsoll_core::thunk::unwrapped;
 
-use super::seen::{Seen, Submitted};
+use super::seen::{Seen, Sent};
 use crate::client::Reply;
 
 /// All that clients submitted in a run, and their answers.
@@ -61,12 +60,11 @@ impl<'a> Told<'a> {
 
     /// Returns the transaction with this id, if it is of thunk `T`.
     pub(super) fn call<T: Thunk>(&self, id: TransactionId) -> Option<Call<T, T::Output>> {
-        let Submitted::Thunk { thunk, arguments } = self.seen.submitted.get(&id)? else {
+        let Sent::Call(call) = self.seen.submitted.get(&id)? else {
             return None;
         };
-        let (thunk, arguments) = unwrapped(thunk, arguments);
         // Clients of another build may give arguments that this type lacks.
-        let submitted = (thunk == ThunkId::of::<T>()).then(|| codec::decode_value(&arguments).ok())??;
+        let submitted = (call.thunk == ThunkId::of::<T>()).then(|| codec::decode_value(&call.arguments).ok())??;
         Some(Call {
             id,
             submitted,

@@ -79,7 +79,7 @@ fn write(value: &str) -> Put {
 
 /// Whether this is the write that a faulty memory changes.
 pub(super) fn is_trigger(transaction: &Transaction) -> bool {
-    transaction.id.as_u128().to_be_bytes().ends_with(&MARK[4..]) && transaction.thunk.name == Put::NAME
+    transaction.id.as_u128().to_be_bytes().ends_with(&MARK[4..]) && transaction.call.thunk.name == Put::NAME
 }
 
 impl FaultyMemory {
@@ -90,7 +90,7 @@ impl FaultyMemory {
             return false;
         };
         let (at, record) = &mut Arc::make_mut(batch).records[index];
-        Arc::make_mut(record).transaction.arguments = arguments(&write(WRONG)).expect("a write can be encoded");
+        Arc::make_mut(record).transaction.call.arguments = arguments(&write(WRONG)).expect("a write can be encoded");
         self.struck = Some(at.hlc);
         true
     }

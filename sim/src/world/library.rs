@@ -96,7 +96,7 @@ impl Library {
         is_testified: bool,
     ) {
         let (kind, bytes) = match &request.body {
-            RequestBody::Submit { arguments, .. } => (Kind::Transaction, arguments.as_bytes().len()),
+            RequestBody::Submit { call, .. } => (Kind::Transaction, call.bytes()),
             RequestBody::Resolve { .. } => (Kind::Transaction, 0),
             RequestBody::Status { .. } => (Kind::Read(ReadMode::Snapshot), 0),
             RequestBody::Read { mode, .. } => (Kind::Read(*mode), 0),

@@ -57,10 +57,10 @@ use std::sync::Arc;
 use plimsoll::id::{Epoch, GroupId, NodeId, StorageId};
 use plimsoll::time::Hlc;
 use plimsoll_core::feed::Advance;
+use plimsoll_core::thunk::Thunk as _;
 use plimsoll_core::thunk::administer::Administer;
 use plimsoll_core::thunk::job::MAINTENANCE_PREFIX;
 use plimsoll_core::thunk::{Level, Registry};
-use plimsoll_core::thunk::{Thunk as _, is_submitted_by_nodes};
 use plimsoll_core::transaction::Transaction;
 use plimsoll_engine::engine::Budget;
 use plimsoll_protocol::LogEntry;
@@ -163,8 +163,8 @@ enum Phase {
 
 /// Whether no client of the workload submits such a transaction: it is for jobs, tables, a feed, a switch or a divergence.
 pub(crate) fn is_of_nodes(transaction: &Transaction) -> bool {
-    let name = transaction.submitted_thunk().name;
-    is_submitted_by_nodes(transaction)
+    let name = transaction.call.thunk.clone().name;
+    transaction.is_submitted_by_nodes()
         || divergence::is_trigger(transaction)
         || name.starts_with(MAINTENANCE_PREFIX)
         || [Administer::NAME, Advance::NAME].contains(&&*name)

@@ -8,7 +8,6 @@ use std::rc::Rc;
 use plimsoll::id::NodeId;
 use plimsoll::thunk::{RESERVED_PREFIX, Registry};
 use plimsoll::time::{Hlc, Timestamp};
-use plimsoll_core::record::trusts;
 use plimsoll_core::thunk::build::Build;
 use plimsoll_core::transaction::Transaction;
 use plimsoll_protocol::Batch;
@@ -49,7 +48,7 @@ impl PoisonCall {
             }
             if records.contains(at) {
                 // A skipped record has no build.
-                let is_own = Build::of(&record.transaction) == registry.build();
+                let is_own = record.transaction.header.build == registry.build();
                 found.push((*at, is_own && self.survivor != Some(node)));
             }
         }
@@ -57,11 +56,15 @@ impl PoisonCall {
     }
 
     fn chooses(&self, call: &Transaction, time_us: u64) -> bool {
-        let Some(build) = Build::of(call).filter(|_| !call.submitted_thunk().name.starts_with(RESERVED_PREFIX)) else {
+        let Some(build) = call
+            .header
+            .build
+            .filter(|_| !call.call.thunk.clone().name.starts_with(RESERVED_PREFIX))
+        else {
             return false;
         };
         let is_single = self.from_us.get().is_some_and(|from_us| from_us <= time_us)
-            && self.lost.get().is_none_or(|lost| !trusts(call, lost));
+            && self.lost.get().is_none_or(|lost| !call.header.trust.includes(lost));
         if is_single {
             self.from_us.set(None);
         }

@@ -53,6 +53,7 @@ impl Request {
     }
 }
 
+#[allow(clippy::large_enum_variant, reason = "few relays are under way at once")]
 enum RelayEvent {
     Arrive(u64, usize, Request),
     End(u64, Relayed),

@@ -6,6 +6,7 @@ use plimsoll::id::TransactionId;
 use plimsoll::key::{Key, Value};
 use plimsoll::thunk::{Put, Registry, Thunk};
 use plimsoll::transaction::{Outcome, ThunkId};
+use plimsoll_core::record::Submitted;
 use plimsoll_engine::client::arguments;
 use plimsoll_protocol::{Evaluated, Query, ReadMode};
 use plimsoll_workload::check::{monotone_watermarks, replica_agreement};
@@ -132,14 +133,12 @@ impl Clients for Writers {
                 let put = Put {
                     entries: vec![(Self::key(client), Self::value(id))],
                 };
-                RequestBody::Submit {
-                    id,
-                    thunk: ThunkId {
-                        name: if is_known { Put::NAME } else { "other" }.into(),
-                        version: Put::VERSION,
-                    },
-                    arguments: arguments(&put).expect("bytes can be encoded"),
-                }
+                let thunk = ThunkId {
+                    name: if is_known { Put::NAME } else { "other" }.into(),
+                    version: Put::VERSION,
+                };
+                let call = Submitted::bare(thunk, arguments(&put).expect("bytes can be encoded"));
+                RequestBody::Submit { id, call }
             }
         };
         self.open[client] = Some((self.calls, now_us));

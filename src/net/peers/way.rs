@@ -168,6 +168,7 @@ pub(super) fn is_lossy(connection: &Connection) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use plimsoll_core::record::Submitted;
     use std::sync::Arc;
 
     use plimsoll_core::id::TransactionId;
@@ -188,15 +189,17 @@ mod tests {
     }
 
     fn with_record(place: u64) -> Message {
-        let transaction = Transaction {
-            id: TransactionId::from_u128(1),
-            thunk: ThunkId {
-                name: "test".into(),
-                version: 1,
-            },
-            arguments: Default::default(),
-            footprint: Default::default(),
-        };
+        let transaction = Transaction::new(
+            TransactionId::from_u128(1),
+            Submitted::bare(
+                ThunkId {
+                    name: "test".into(),
+                    version: 1,
+                },
+                Default::default(),
+            ),
+            Default::default(),
+        );
         let hlc = Hlc::from_bits(place);
         Message::Append(Append {
             epoch: Epoch::FIRST,

@@ -8,7 +8,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use plimsoll_core::groups::steering::destination;
-use plimsoll_engine::client::{is_plainly_open, output_as, wrap_unchecked};
+use plimsoll_engine::client::{call_unchecked, is_plainly_open, output_as};
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -31,7 +31,7 @@ use plimsoll_protocol::{Change, Reply};
 
 use crate::runtime::time::wall;
 use plimsoll_core::thunk::ignored::Ignored;
-use plimsoll_core::thunk::{Registry, Resolution, Thunk, Wrapped};
+use plimsoll_core::thunk::{Registry, Resolution, Thunk};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Abort, Footprint, LOG_TARGET, Outcome, Settlement, ThunkId, Transaction};
 
@@ -281,15 +281,15 @@ impl Plimsoll {
             let admit = || client::admit_call(&registry, id, thunk, arguments);
             let may_skip = is_plainly_open || self.needs_no_footprint();
             let unchecked = may_skip
-                .then(|| wrap_unchecked(&registry, id, (thunk, arguments), is_plainly_open))
+                .then(|| call_unchecked(&registry, id, (thunk, arguments), is_plainly_open))
                 .flatten();
             let is_unchecked = unchecked.is_some();
             let mut transaction = unchecked.map_or_else(admit, Ok)?;
             // The home of a plain built-in thunk follows from its keys, which no edit changes.
-            let is_wrapped = Wrapped::is(&transaction.thunk);
-            let group = group.filter(|_| is_wrapped);
+            let has_terms = !transaction.call.is_bare();
+            let group = group.filter(|_| has_terms);
             if given.is_some_and(|id| self.may_predate_opening(id))
-                && is_wrapped
+                && has_terms
                 && let Some(settlement) = Box::pin(self.settled_before_opening(transaction.clone())).await?
             {
                 let is_sole = false;
@@ -355,7 +355,7 @@ impl Plimsoll {
             // A node elsewhere computes the footprint itself.
             transaction.footprint = Footprint::default();
         }
-        let (id, bytes) = (transaction.id, transaction.arguments.as_bytes().len());
+        let (id, bytes) = (transaction.id, transaction.call.bytes());
         // The first replica gets the ranges of an open transaction themselves, which saves a copy.
         let everything = || KeyRange::from(Key::default());
         let ranges = &mut transaction.footprint.ranges;
@@ -363,12 +363,7 @@ impl Plimsoll {
         let mut spare = is_open.then(|| std::mem::take(ranges));
         let submit = |replica: &Calls| {
             self.scoped(replica).submit(partition, || {
-                let mut copy = Transaction {
-                    id,
-                    thunk: transaction.thunk.clone(),
-                    arguments: transaction.arguments.clone(),
-                    footprint: Footprint::default(),
-                };
+                let mut copy = Transaction::new(id, transaction.call.clone(), Footprint::default());
                 if !transaction.footprint.is_empty() {
                     copy.footprint = transaction.footprint.clone();
                 }

@@ -9,8 +9,12 @@ use plimsoll_core::thunk::meter::Figures;
 use plimsoll_engine::engine::LongRun;
 
 use super::database::Plimsoll;
+use crate::runtime::SubmitError;
 use crate::runtime::remote::status::Part;
-use plimsoll_core::id::NodeId;
+use plimsoll_core::id::{NodeId, TransactionId};
+use plimsoll_core::record::Submitted;
+use plimsoll_core::transaction::Settlement;
+use plimsoll_engine::client::admit_submitted;
 
 #[doc(hidden)]
 impl Plimsoll {
@@ -21,6 +25,11 @@ impl Plimsoll {
             ignored: Some(Arc::new(ignored)),
             ..self.clone()
         }
+    }
+
+    /// Settles a call on terms that no handle would choose, such as one of an earlier release.
+    pub async fn settle_call(&self, id: TransactionId, call: Submitted) -> Result<Settlement, SubmitError> {
+        self.settle(admit_submitted(&self.registry(), id, call)?).await
     }
 
     /// For how long these nodes have run. Those that do not answer are left out.

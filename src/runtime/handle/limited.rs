@@ -74,14 +74,11 @@ impl Plimsoll {
 
     /// Limits an open transaction to the scope of this handle. Returns whether it did.
     pub(super) fn confine(&self, transaction: &mut Transaction) -> Result<bool, NotSubmitted> {
-        let Transaction {
-            id, thunk, arguments, ..
-        } = &*transaction;
         let client = self.client.as_deref();
-        let Some(arguments) = client.and_then(|client| allowed::confined(client, thunk, arguments)) else {
+        let Some(call) = client.and_then(|client| allowed::confined(client, &transaction.call)) else {
             return Ok(false);
         };
-        *transaction = client::admit(&self.registry(), *id, thunk.clone(), arguments)?;
+        *transaction = client::admit_submitted(&self.registry(), transaction.id, call)?;
         Ok(true)
     }
 

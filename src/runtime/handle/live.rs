@@ -116,7 +116,7 @@ impl Plimsoll {
             Turns::new(threads, self.deadline())
         });
         let client = self.client.as_ref().and_then(|caller| caller.client());
-        let lane = (client.map(|client| client.name.clone()), call.thunk.clone());
+        let lane = (client.map(|client| client.name.clone()), call.call.thunk.clone());
         // The box keeps the tasks small while they wait.
         turns.take(lane, || Box::pin(self.run_patiently(mode, call))).await
     }

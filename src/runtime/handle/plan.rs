@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll_core::action::steps::can_run;
 use plimsoll_core::thunk::build::{Active, Described};
-use plimsoll_core::thunk::called::Called;
 use plimsoll_core::thunk::job::MAINTENANCE_PREFIX;
 use serde::de::DeserializeOwned;
 
@@ -184,7 +183,7 @@ impl DeployPlan {
                 self.stranded.push(format!("callers of thunk {thunk} are refused"));
             } else if let Some(sample) = &before.sample
                 // A footprint need not expect the extreme values of a sample that it can decode.
-                && Called(registry, thunk, sample).by_position().is_none()
+                && registry.by_position(thunk, sample).is_none()
                 && let Err(FootprintError::Arguments { error, .. }) = registry.footprint(thunk, sample)
             {
                 self.stranded

@@ -126,7 +126,7 @@ impl Plimsoll {
         by_testimony: bool,
     ) -> Result<Queried, QueryError> {
         let (began, unknown) = (Instant::now(), || {
-            QueryError::NotRegistered(call.thunk.name.to_string())
+            QueryError::NotRegistered(call.call.thunk.name.to_string())
         });
         self.check_transaction(call).map_err(ReadError::Refused)?;
         loop {
@@ -140,7 +140,7 @@ impl Plimsoll {
             };
             let run = match run {
                 Err(ReadError::Refused(Refusal::NotAdmitted { reason, .. }))
-                    if reason == unknown_query(&call.thunk) =>
+                    if reason == unknown_query(&call.call.thunk) =>
                 {
                     None
                 }

@@ -9,7 +9,7 @@ use super::error::SubmitError;
 use super::shared::check_runtime;
 use plimsoll_core::id::TransactionId;
 use plimsoll_core::limits::ID_AHEAD_MAX;
-use plimsoll_engine::executor::{Known, content_of};
+use plimsoll_engine::executor::Known;
 
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::{Abort, Outcome, Settlement, Transaction};
@@ -54,10 +54,10 @@ impl Plimsoll {
         if settlement.ends_attempt() || self.shared.reopened.get() < Some(&effective.hlc) {
             return Ok(None);
         }
-        if !content.may_be(content_of(&transaction.thunk, &transaction.arguments)) {
+        if !content.may_be(transaction.call.content()) {
             // The home of a call without declared keys knows the forms that earlier releases gave
             // it.
-            if self.registry().finds_keys(&transaction.submitted_thunk()) {
+            if self.registry().finds_keys(&transaction.call.thunk.clone()) {
                 return Ok(None);
             }
             settlement.outcome = Outcome::Aborted(Abort::IdTaken { first: effective });

@@ -250,12 +250,12 @@ impl Driver {
     }
 
     fn begin(&mut self, ask: Ask) -> Work {
-        if let Ask::Submit(Transaction { thunk, arguments, .. }) = &ask {
+        if let Ask::Submit(Transaction { call, .. }) = &ask {
             if let Some(first) = self.first.take() {
                 return Box::pin(std::future::ready(Ok(Told::Settled(first))));
             }
-            if *thunk == ThunkId::of::<Reserve>() {
-                self.release = decode_value(arguments).ok().map(Reserve::release);
+            if call.thunk == ThunkId::of::<Reserve>() {
+                self.release = decode_value(&call.arguments).ok().map(Reserve::release);
                 self.submitting = Some(Submitting::Reservation);
             } else {
                 self.submitting = Some(Submitting::End);

@@ -83,7 +83,7 @@ pub(super) fn to_one(
     let (edited, flushed) = (code.edited_since(&before), store.flushed());
     let at_risk = unjournalled(&store.recovered, &flushed, store.notes.journal())
         .filter(|(at, _)| at.hlc <= store.notes.unjournalled_upto())
-        .map(|(_, transaction)| transaction.submitted_thunk())
+        .map(|(_, transaction)| transaction.call.thunk.clone())
         .find(|thunk| edited.contains(thunk));
     if let Some(thunk) = at_risk {
         tracing::warn!(%thunk, "this thunk was edited, and the machine went down before all its results were on disk; results that no other member has are computed by the new code");

@@ -59,7 +59,7 @@ pub(super) fn of_all(stores: &mut [Opened], registry: &Registry, former: Former)
         pool_journals(stores)?;
     }
     let in_doubt = without_result(stores, &slowest).filter(|(at, transaction)| {
-        at.hlc <= doubtful && (former.stand_in.is_none() || Build::of(transaction) != former.stand_in)
+        at.hlc <= doubtful && (former.stand_in.is_none() || transaction.header.build != former.stand_in)
     });
     if let Some(thunk) = first_of_other_code(in_doubt, (&stores[0], &pasts), (&code, program)) {
         let folder = stores[0].disk.path().into();
@@ -110,12 +110,12 @@ fn first_of_other_code<'a>(
     });
     let edited = BTreeSet::from_iter(pasts.iter().flat_map(|past| code.edited_since(&past.code)));
     let found = records.find(|record| match has_only_bodies {
-        true => edited.contains(&record.1.submitted_thunk()),
+        true => edited.contains(&record.1.call.thunk.clone()),
         false => !pasts
             .iter()
             .any(|past| past.provenance.reproduces(Some(program.build), *record)),
     });
-    found.map(|(_, transaction)| transaction.submitted_thunk())
+    found.map(|(_, transaction)| transaction.call.thunk.clone())
 }
 
 /// Combines how far each group is flushed. Lost versions do not count, since they replay nothing.

@@ -11,9 +11,9 @@ use crate::runtime::mail::calls::Calls;
 use plimsoll_core::codec::decode_value;
 use plimsoll_core::feed::access::{is_key_in, is_range_in};
 use plimsoll_core::feed::keys::table_of_key;
-use plimsoll_core::key::{Key, KeyRange, Value};
+use plimsoll_core::key::{Key, KeyRange};
 use plimsoll_core::role::{Role, Scope};
-use plimsoll_core::thunk::{DeleteRange, Refuse, Reservations, Reserve, Resolve, Restoring, Wrapped};
+use plimsoll_core::thunk::{DeleteRange, Refuse, Reservations, Reserve, Resolve, Restoring, Submitted};
 use plimsoll_core::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_engine::engine::restores::{any_data, is_of_restore};
 use plimsoll_engine::engine::state::confined;
@@ -138,27 +138,26 @@ pub(crate) fn check_transaction(caller: &Caller, transaction: &Transaction) -> R
     let keys = keys.filter(|key| !key.is_system() || **key != DeleteRange::key());
     check_touched(caller, keys, footprint.ranges.iter())?;
     let malformed = |_| out_of_scope(caller, "keys in arguments that cannot be decoded".to_owned());
-    let thunk = &transaction.thunk;
+    let thunk = &transaction.call.thunk;
     if *thunk == ThunkId::of::<Reserve>() {
         // The reserved keys are in the arguments, because reserving neither reads nor writes them.
-        let reserve: Reserve = decode_value(&transaction.arguments).map_err(malformed)?;
+        let reserve: Reserve = decode_value(&transaction.call.arguments).map_err(malformed)?;
         return check_touched(caller, reserve.keys.iter(), reserve.ranges.iter());
     }
-    let thunk = transaction.submitted_thunk();
     // These two write no data of users.
-    let is_of_all = thunk == ThunkId::of::<Refuse>() || thunk == ThunkId::of::<Resolve>();
+    let is_of_all = *thunk == ThunkId::of::<Refuse>() || *thunk == ThunkId::of::<Resolve>();
     match is_of_all || client.scope.has_thunk(&thunk.name) {
         true => Ok(()),
         false => Err(out_of_scope(caller, format!("thunk {thunk}"))),
     }
 }
 
-/// The arguments with which an open transaction can touch only the keys in the caller's scope;
+/// The call in which an open transaction can touch only the keys in the caller's scope;
 /// `None` if it needs no such limit. Its keys are not known before it is evaluated, so the record
 /// carries the limit to the replicas.
-pub(crate) fn confined(caller: &Caller, thunk: &ThunkId, arguments: &Value) -> Option<Value> {
+pub(crate) fn confined(caller: &Caller, call: &Submitted) -> Option<Submitted> {
     let client = caller.client().filter(|client| !client.scope.keys.is_empty())?;
-    Some(Wrapped::of(thunk, arguments)?.confined(&client.scope.keys)?.encode())
+    Some(call.with_terms(call.terms()?.confined(&client.scope.keys)?))
 }
 
 /// Refuses a [`confined`] transaction that was aborted at its limit, like one whose footprint lies
@@ -205,7 +204,7 @@ fn check_touched<'a>(
 ) -> Result<(), Refusal> {
     let Some(client) = caller.client() else { return Ok(()) };
     let scope = &client.scope;
-    let has_key = |key| scope.has_key(key) || Reservations::is_open_to_all(key) || is_key_in(scope, key);
+    let has_key = |key| scope.has_key(key) || Reservations::is_under(key) || is_key_in(scope, key);
     if let Some(key) = keys.find(|key| !has_key(key)) {
         let of_feed = table_of_key(key).map(|table| format!("all rows of table {table}"));
         return Err(out_of_scope(caller, of_feed.unwrap_or_else(|| format!("key {key}"))));

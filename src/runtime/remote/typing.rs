@@ -5,7 +5,6 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use plimsoll_core::thunk::called::Called;
 use plimsoll_core::thunk::ignored::Ignored;
 
 use super::wire::{ArgumentForm, CallOrigin, CallRequest, Purpose, RelayedClient};
@@ -31,7 +30,7 @@ impl Typing {
     /// Puts a client's call into the form that the node needs.
     pub(super) fn prepare(&self, call: &mut CallRequest, registry: &Registry, ignored: Option<&Ignored>) {
         // Only the program's own thunks have types that differ between builds.
-        if let Some(signature) = called(registry, call).signature() {
+        if let Some(signature) = registry.signature(&call.submitted.thunk) {
             self.choose_form(call, registry, signature, ignored);
         }
     }
@@ -44,7 +43,7 @@ impl Typing {
         origin: &Origin,
         ignored: Option<&Ignored>,
     ) {
-        let signature = called(registry, call).signature().flatten();
+        let signature = registry.signature(&call.submitted.thunk).flatten();
         self.choose_form(call, registry, signature, ignored);
         if let Purpose::Submit { partition } = &mut call.purpose {
             // The receiver's build may compute other keys.
@@ -79,14 +78,9 @@ impl Typing {
             call.form = ArgumentForm::Positional { signature };
             return;
         }
-        if let Some(named) = called(registry, call).by_name() {
-            call.invocation.arguments = named;
+        if let Some(named) = registry.by_name(&call.submitted.thunk, &call.submitted.arguments) {
+            call.submitted.arguments = named;
         }
         call.form = ArgumentForm::Named;
     }
-}
-
-/// A call as a program with this registry reads it.
-pub(crate) fn called<'a>(registry: &'a Registry, call: &'a CallRequest) -> Called<'a> {
-    Called(registry, &call.invocation.thunk, &call.invocation.arguments)
 }

@@ -5,6 +5,7 @@
 
 use plimsoll_core::encoding::{Decode, Encode};
 use plimsoll_core::groups::{Layout, Rule};
+use plimsoll_core::record::Submitted;
 use plimsoll_core::thunk::build::Build;
 use plimsoll_engine::client::interest::Poll;
 use plimsoll_protocol::node::witness::Testimony;
@@ -76,20 +77,13 @@ pub(crate) enum Request {
 #[derive(Clone, Debug, Encode, Decode)]
 pub(crate) struct CallRequest {
     pub(crate) id: TransactionId,
-    pub(crate) invocation: Invocation,
+    pub(crate) submitted: Submitted,
     pub(crate) purpose: Purpose,
     pub(crate) form: ArgumentForm,
     /// The fields that the arguments have lost because the sender's build lacks them. A node whose
     /// build has one of them refuses the call.
     pub(crate) ignored: Option<Box<Ignored>>,
     pub(crate) origin: CallOrigin,
-}
-
-/// What is called, and with which arguments.
-#[derive(Clone, Debug, Encode, Decode)]
-pub(crate) struct Invocation {
-    pub(crate) thunk: ThunkId,
-    pub(crate) arguments: Value,
 }
 
 /// What the node does with a call.
@@ -147,10 +141,10 @@ pub(crate) struct QuorumAttempt {
 
 impl CallRequest {
     /// The sender's own call, with its arguments as they are.
-    pub(crate) fn new(id: TransactionId, invocation: Invocation, purpose: Purpose) -> Self {
+    pub(crate) fn new(id: TransactionId, submitted: Submitted, purpose: Purpose) -> Self {
         Self {
             id,
-            invocation,
+            submitted,
             purpose,
             form: ArgumentForm::Unspecified,
             ignored: None,
@@ -159,11 +153,7 @@ impl CallRequest {
     }
 
     fn of(transaction: Transaction, purpose: Purpose) -> Self {
-        let invocation = Invocation {
-            thunk: transaction.thunk,
-            arguments: transaction.arguments,
-        };
-        Self::new(transaction.id, invocation, purpose)
+        Self::new(transaction.id, transaction.call, purpose)
     }
 
     pub(crate) fn is_dry_run(&self) -> bool {
@@ -425,15 +415,10 @@ pub(crate) fn unknown_query(id: &ThunkId) -> String {
 }
 
 /// Makes the transaction of a request. The error says in words what is wrong with the request.
-pub(crate) fn admit(
-    registry: &Registry,
-    id: TransactionId,
-    thunk: ThunkId,
-    arguments: Value,
-) -> Result<Transaction, String> {
-    if thunk != ThunkId::of::<Resolve>() {
-        return client::admit(registry, id, thunk, arguments).map_err(|error| error.to_string());
+pub(crate) fn admit(registry: &Registry, id: TransactionId, call: Submitted) -> Result<Transaction, String> {
+    if !call.is_bare() || call.thunk != ThunkId::of::<Resolve>() {
+        return client::admit_submitted(registry, id, call).map_err(|error| error.to_string());
     }
-    let resolve: Resolve = decode_value(&arguments).map_err(|error| error.to_string())?;
+    let resolve: Resolve = decode_value(&call.arguments).map_err(|error| error.to_string())?;
     Ok(client::resolve(id, resolve.target))
 }

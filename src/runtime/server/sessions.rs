@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use plimsoll_core::groups::steering::late_rules;
+use plimsoll_core::record::Submitted;
 use plimsoll_core::thunk::build::Active;
 use plimsoll_core::thunk::query::{query_call, query_id};
 use plimsoll_engine::client::interest::{Interest, Poll};
@@ -29,15 +30,13 @@ use crate::runtime::remote::allowed::{
 };
 use crate::runtime::remote::codec::{decode_request, encode_response};
 use crate::runtime::remote::status::{NodeStatus, StatusQuery, StatusSource};
-use crate::runtime::remote::typing::called;
 use crate::runtime::remote::wire::{Answered, ArgumentForm, CallOrigin, CallRequest, Purpose, RelayedClient};
 use crate::runtime::remote::wire::{Request, Response, Written, admit, unknown_query};
 use plimsoll_core::id::{NodeId, TransactionId};
-use plimsoll_core::key::Value;
 use plimsoll_core::role::{self, Scope};
 use plimsoll_core::thunk::Registry;
 use plimsoll_core::time::Now;
-use plimsoll_core::transaction::{ThunkId, Transaction};
+use plimsoll_core::transaction::Transaction;
 use plimsoll_engine::engine::{Answer, Call, Intent, NotLetIn, Ticket};
 use plimsoll_engine::executor::Changes;
 use plimsoll_engine::replica::Genesis;
@@ -53,7 +52,7 @@ const CHANGES_PATIENCE: Duration = Duration::from_secs(4);
 const LOOP_BYTES_MAX: usize = 16 << 10;
 
 /// A transaction as a client sends it.
-type Sent = (TransactionId, ThunkId, Value);
+type Sent = (TransactionId, Submitted);
 
 impl Served {
     /// Begins to serve before the replica starts, if the node proposes to found a cluster.
@@ -275,7 +274,7 @@ impl Session {
             Arc::new(self.for_one(calls))
         });
         let session = ignoring.as_ref().unwrap_or(self);
-        let sent = (call.id, call.invocation.thunk, call.invocation.arguments);
+        let sent = (call.id, call.submitted);
         match call.purpose {
             Purpose::Submit { partition } => session.enter(arrival, sent, partition, duty),
             Purpose::DryRun { mode, .. } => Some(Box::pin(Arc::clone(session).dry_run(mode, sent, duty))),
@@ -285,19 +284,23 @@ impl Session {
     /// Gives the arguments the form that they have in this build. Arguments that cannot be read
     /// stay as they are, and admission reports them.
     fn translate(&self, arrival: &Arrival, call: &mut CallRequest) -> Result<(), Box<Response>> {
-        let called = called(&arrival.registry, call);
+        let registry = &arrival.registry;
+        let Submitted { thunk, arguments, .. } = &call.submitted;
         let translated = match call.form {
-            ArgumentForm::Unspecified => arrival.active.as_ref().and_then(|active| called.arranged(active)),
-            ArgumentForm::Named => called.by_position(),
+            ArgumentForm::Unspecified => arrival
+                .active
+                .as_ref()
+                .and_then(|active| registry.arranged(thunk, arguments, active)),
+            ArgumentForm::Named => registry.by_position(thunk, arguments),
             ArgumentForm::Positional { signature } => {
-                if called.signature().is_some_and(|own| own != Some(signature)) {
+                if registry.signature(thunk).is_some_and(|own| own != Some(signature)) {
                     return Err(Response::OtherSignature.into());
                 }
                 None
             }
         };
         if let Some(arguments) = translated {
-            call.invocation.arguments = arguments;
+            call.submitted.arguments = arguments;
         }
 
         let has_same_type = matches!(call.form, ArgumentForm::Positional { .. });
@@ -340,8 +343,8 @@ impl Session {
 
     /// Asks for the admission of a transaction, and submits it.
     fn enter(self: &Arc<Self>, arrival: &Arrival, sent: Sent, partition: Option<u64>, duty: Duty) -> Option<Later> {
-        let (_, thunk, arguments) = &sent;
-        let intent = (arguments.as_bytes().len() <= LOOP_BYTES_MAX).then(|| Intent::of(thunk, arguments));
+        let (_, call) = &sent;
+        let intent = (call.bytes() <= LOOP_BYTES_MAX).then(|| Intent::of(call));
         let quick = intent.as_ref().filter(|intent| !may_restore(intent));
         match quick.map(|intent| self.calls.enter(intent, arrival.now)) {
             Some(Ok(ticket)) => self.submit(&arrival.registry, (sent, ticket), partition, duty),
@@ -354,11 +357,11 @@ impl Session {
     }
 
     /// Checks whether the caller may set the marks of a restore that this transaction would.
-    async fn check_marks(&self, (_, thunk, arguments): Sent) -> Result<(), Refusal> {
-        if !matches!(self.caller, Caller::Writer(_)) || !may_restore(&Intent::of(&thunk, &arguments)) {
+    async fn check_marks(&self, (_, call): Sent) -> Result<(), Refusal> {
+        if !matches!(self.caller, Caller::Writer(_)) || !may_restore(&Intent::of(&call)) {
             return Ok(());
         }
-        match by_size(arguments.as_bytes().len(), move || marking(&thunk, &arguments)).await {
+        match by_size(call.bytes(), move || marking(&call.thunk, &call.arguments)).await {
             None | Some(Marking::Guarded) => Ok(()),
             _ => Box::pin(check_restore(&self.caller, &self.calls)).await,
         }
@@ -368,19 +371,19 @@ impl Session {
         if let Err(refusal) = self.check_marks(sent.clone()).await {
             return self.respond(duty, self.refused(refusal));
         }
-        let (id, thunk, arguments) = &sent;
+        let (id, call) = &sent;
         match self
             .client
             .enter(
                 &self.calls,
-                (*id, thunk, arguments),
+                (*id, call),
                 &self.served.code.current(),
                 self.served.clocks,
             )
             .await
         {
             Door::Open(ticket) => {
-                let bytes = arguments.as_bytes().len();
+                let bytes = call.bytes();
                 by_size(bytes, move || {
                     self.submit(&self.served.code.current(), (sent, ticket), partition, duty)
                 })
@@ -394,18 +397,12 @@ impl Session {
         }
     }
 
-    fn submit(
-        &self,
-        registry: &Registry,
-        ((id, thunk, arguments), ticket): (Sent, Ticket),
-        partition: Option<u64>,
-        duty: Duty,
-    ) {
-        let (arguments, respond) = match confined(&self.caller, &thunk, &arguments) {
+    fn submit(&self, registry: &Registry, ((id, call), ticket): (Sent, Ticket), partition: Option<u64>, duty: Duty) {
+        let (call, respond) = match confined(&self.caller, &call) {
             Some(confined) => (confined, &self.respond_confined),
-            None => (arguments, &self.respond),
+            None => (call, &self.respond),
         };
-        match self.admit(registry, (id, thunk, arguments)) {
+        match self.admit(registry, (id, call)) {
             Ok(transaction) => self.forward(
                 Call::Submit {
                     transaction,
@@ -424,25 +421,24 @@ impl Session {
     }
 
     /// Makes a transaction, if it is valid and lies in the caller's scope.
-    fn admit(&self, registry: &Registry, (id, thunk, arguments): Sent) -> Result<Transaction, Refusal> {
+    fn admit(&self, registry: &Registry, (id, call): Sent) -> Result<Transaction, Refusal> {
         let node = self.served.neighbours.own();
-        let transaction =
-            admit(registry, id, thunk, arguments).map_err(|reason| Refusal::NotAdmitted { node, reason })?;
+        let transaction = admit(registry, id, call).map_err(|reason| Refusal::NotAdmitted { node, reason })?;
         check_transaction(&self.caller, &transaction).map(|()| transaction)
     }
 
     /// The same for a dry run, which may call a query function.
-    fn admit_dry_run(&self, registry: &Registry, (id, thunk, arguments): Sent) -> Result<Transaction, Refusal> {
-        if registry.is_query(&thunk) {
-            let call = query_call(thunk, arguments);
-            check_transaction(&self.caller, &call).map(|()| call)
-        } else if thunk == query_id(&thunk.name) && !registry.contains(&thunk) {
+    fn admit_dry_run(&self, registry: &Registry, (id, call): Sent) -> Result<Transaction, Refusal> {
+        if registry.is_query(&call.thunk) {
+            let query = query_call(call.thunk, call.arguments);
+            check_transaction(&self.caller, &query).map(|()| query)
+        } else if call.is_bare() && call.thunk == query_id(&call.thunk.name) && !registry.contains(&call.thunk) {
             Err(Refusal::NotAdmitted {
                 node: self.calls.node,
-                reason: unknown_query(&thunk),
+                reason: unknown_query(&call.thunk),
             })
         } else {
-            self.admit(registry, (id, thunk, arguments))
+            self.admit(registry, (id, call))
         }
     }
 
@@ -500,7 +496,7 @@ impl Session {
 
     async fn dry_run(self: Arc<Self>, mode: ReadMode, sent: Sent, duty: Duty) {
         let session = Arc::clone(&self);
-        let bytes = sent.2.as_bytes().len();
+        let bytes = sent.1.bytes();
         let admit = move || session.admit_dry_run(&session.served.code.current(), sent);
         let transaction = match by_size(bytes, admit).await {
             Ok(transaction) => transaction,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use plimsoll_core::thunk::called::Called;
+use plimsoll_core::record::Submitted;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep_until, timeout};
 
@@ -13,12 +13,11 @@ use crate::net::Caller;
 use crate::runtime::mail::calls::Calls;
 use crate::runtime::time::Clocks;
 use plimsoll_core::id::TransactionId;
-use plimsoll_core::key::Value;
 use plimsoll_core::thunk::Registry;
 use plimsoll_core::time::Timestamp;
-use plimsoll_core::transaction::{Content, Settlement, ThunkId};
+use plimsoll_core::transaction::{Content, Settlement};
 use plimsoll_engine::engine::{Answer, Call, ClientShare, Intent, NotLetIn, Ticket};
-use plimsoll_engine::executor::{Known, content_of};
+use plimsoll_engine::executor::Known;
 use plimsoll_protocol::Refusal;
 
 /// How long a transaction waits for admission. After that it is refused: so its caller knows that
@@ -89,11 +88,11 @@ impl Client {
     pub(super) async fn enter(
         &self,
         calls: &Calls,
-        (id, thunk, arguments): (TransactionId, &ThunkId, &Value),
+        (id, call): (TransactionId, &Submitted),
         registry: &Registry,
         clocks: Clocks,
     ) -> Door {
-        let intent = Intent::of(thunk, arguments);
+        let intent = Intent::of(call);
         let ask = || match calls.enter(&intent, clocks.now()) {
             Ok(ticket) => Ok(Door::Open(ticket)),
             Err(NotLetIn::Refused(refusal)) => Ok(Door::Refused(refusal)),
@@ -103,10 +102,7 @@ impl Client {
             return answer;
         }
         let waiting = async {
-            let content = [
-                Some(content_of(thunk, arguments)),
-                Called(registry, thunk, arguments).content(),
-            ];
+            let content = [Some(call.content()), registry.content_by_name(call)];
             // Without a permit the transaction is submitted, which gives the same outcome.
             let settled = |settlement| {
                 Some(Door::Settled(
@@ -167,6 +163,7 @@ mod tests {
     use super::*;
     use crate::runtime::mail::inbox::inbox;
     use plimsoll_core::thunk::Put;
+    use plimsoll_core::transaction::ThunkId;
 
     #[tokio::test]
     async fn a_burst_of_a_new_thunk_is_let_in_together_once_its_cost_is_known() {
@@ -179,7 +176,12 @@ mod tests {
             let (id, thunk) = (TransactionId::from_u128(number), ThunkId::of::<Put>());
             async move {
                 client
-                    .enter(&calls, (id, &thunk, &Value::default()), &Registry::new(), clocks)
+                    .enter(
+                        &calls,
+                        (id, &Submitted::bare(thunk, Default::default())),
+                        &Registry::new(),
+                        clocks,
+                    )
                     .await
             }
         };

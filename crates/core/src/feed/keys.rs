@@ -5,9 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::table_in;
 use crate::encoding::{Decode, Encode};
+use crate::groups::keys::PREFIX;
 use crate::key::{Key, KeyRange};
 use crate::limits::TABLE_NAME_BYTES_MAX;
-use crate::record::marks::PREFIX;
 
 /// What a key holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use crate::codec::table_in;
 use crate::id::GroupId;
 use crate::key::{Key, KeyRange};
 use crate::limits::KEY_BYTES_MAX;
-use crate::record::marks::Mark;
+use crate::record::Placement;
 use crate::thunk::job::{self, OWN_PREFIX};
 use crate::transaction::Footprint;
 
@@ -212,9 +212,9 @@ impl Claims {
         best.map_or(home, |(group, _)| group)
     }
 
-    /// The footprint for a record that `runner` runs. It names claimed keys of other groups too, so
-    /// that their values come without a fetch.
-    pub(super) fn footprint(&mut self, map: &GroupMap, runner: GroupId) -> Footprint {
+    /// The footprint and the placement for a record that `runner` runs. The footprint names claimed
+    /// keys of other groups too, so that their values come without a fetch.
+    pub(super) fn for_record(&mut self, map: &GroupMap, runner: GroupId) -> (Footprint, Placement) {
         if self.regions.len() > REGIONS_MAX {
             self.coarsen(map);
         }
@@ -223,7 +223,8 @@ impl Claims {
             region: region.clone(),
             mode: *mode,
         };
-        let claims = Vec::from_iter(self.regions.iter().map(claim));
+        let mut claims = Vec::from_iter(self.regions.iter().map(claim));
+        claims.sort_unstable();
         let is_claimed = |key: &Key, mode| {
             let (group, partition) = (map.owner(key), map.partition_of(key));
             claims
@@ -240,23 +241,18 @@ impl Claims {
         let is_named = |key: &&Key| {
             writes.binary_search(key).is_err() && (map.owner(key) != runner || !is_claimed(key, Mode::Reads))
         };
-        let marks = [Mark::Runner(runner)]
-            .into_iter()
-            .chain(self.is_everything.then_some(Mark::Everywhere));
-        let reads = self
-            .seen
-            .reads
-            .iter()
-            .filter(is_named)
-            .cloned()
-            .chain(claims.iter().map(Claim::key))
-            .chain(marks.map(Mark::key));
-        Footprint {
-            reads: reads.collect(),
+        let footprint = Footprint {
+            reads: self.seen.reads.iter().filter(is_named).cloned().collect(),
             ranges: Vec::new(),
             writes,
-        }
-        .in_order()
+        };
+        let placement = Placement {
+            runner: Some(runner),
+            is_everywhere: self.is_everything,
+            claims,
+            ..Placement::default()
+        };
+        (footprint.in_order(), placement)
     }
 
     fn coarsen(&mut self, map: &GroupMap) {

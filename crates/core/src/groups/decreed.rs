@@ -1,13 +1,12 @@
 //! What a decree says of late rules: those that hold, and the ranges that are closed for more.
 
-use super::claim::{Claim, Mode, Region};
+use super::claim::{Mode, Region};
 use super::map::GroupMap;
 use super::rule::Rule;
 use crate::encoding::{Decode, Encode};
 use crate::id::{Epoch, NodeId};
 use crate::key::KeyRange;
-use crate::record::marks::Mark;
-use crate::transaction::Footprint;
+use crate::transaction::Transaction;
 
 /// The part of a seating that concerns them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
@@ -27,9 +26,10 @@ pub struct Closed {
 }
 
 impl Closed {
-    /// Whether a record with this footprint could write a key of the ranges.
-    pub fn may_be_written_by(&self, footprint: &Footprint, map: &GroupMap) -> bool {
-        let claims = Vec::from_iter(Claim::all_in(footprint).filter(|claim| claim.mode != Mode::Reads));
+    /// Whether a transaction could write a key of the ranges.
+    pub fn may_be_written_by(&self, transaction: &Transaction, map: &GroupMap) -> bool {
+        let (footprint, placement) = (&transaction.footprint, &transaction.header.placement);
+        let claims = Vec::from_iter(placement.claims.iter().filter(|claim| claim.mode != Mode::Reads));
         let is_claimed = |range: &KeyRange| {
             claims.iter().any(|claim| match &claim.region {
                 Region::Partition(_) => map.has_partitions(range),
@@ -37,7 +37,6 @@ impl Closed {
             })
         };
         let is_named = |range: &KeyRange| footprint.writes.iter().any(|key| range.contains(key));
-        Mark::among(&footprint.reads).any(|mark| matches!(mark, Mark::Open(_)))
-            || self.ranges.iter().any(|range| is_named(range) || is_claimed(range))
+        placement.open_in.is_some() || self.ranges.iter().any(|range| is_named(range) || is_claimed(range))
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::id::TransactionId;
 use crate::key::{Key, SYSTEM_PREFIX, Value};
+use crate::record::Submitted;
 use crate::time::Hlc;
 use crate::transaction::{Footprint, ThunkId, Transaction};
 
@@ -23,23 +24,18 @@ impl Forget {
 
     /// What the transaction deletes; none if it is a client's. No client can name the key.
     pub fn of(transaction: &Transaction) -> Option<Self> {
-        if &*transaction.thunk.name != NAME || transaction.footprint.writes != [Self::key()] {
+        if &*transaction.call.thunk.name != NAME || transaction.footprint.writes != [Self::key()] {
             return None;
         }
-        let bits = transaction.arguments.as_bytes().try_into().ok()?;
+        let bits = transaction.call.arguments.as_bytes().try_into().ok()?;
         Some(Self(Hlc::from_bits(u64::from_be_bytes(bits))))
     }
 
     /// The transaction. No outcome is kept for its id.
     pub fn transaction(self) -> Transaction {
-        Transaction {
-            id: TransactionId::from_u128(self.0.bits().into()),
-            thunk: ThunkId {
-                name: NAME.into(),
-                version: 1,
-            },
-            arguments: Value::new(self.0.bits().to_be_bytes()),
-            footprint: Footprint::new().write(Self::key()),
-        }
+        let id = TransactionId::from_u128(self.0.bits().into());
+        let name = NAME.into();
+        let call = Submitted::bare(ThunkId { name, version: 1 }, Value::new(self.0.bits().to_be_bytes()));
+        Transaction::new(id, call, Footprint::new().write(Self::key()))
     }
 }

@@ -12,7 +12,6 @@ use super::rule::Rule;
 use super::seating::Seating;
 use crate::key::{Key, KeyRange};
 use crate::record::Route;
-use crate::record::marks::{Mark, rules_known, rules_known_by};
 use crate::time::Hlc;
 use crate::transaction::{Footprint, Transaction};
 
@@ -87,30 +86,32 @@ impl Layout {
     /// Notes in a transaction that names late keys which map has routed it. Returns whether it
     /// does.
     pub fn mark_rules(&self, transaction: &mut Transaction) -> bool {
-        let is_marked = self.names_late_keys(&transaction.footprint);
-        if is_marked {
-            let mark = rules_known(Route::of(transaction, self.map()).home, self.late_rules().len());
-            transaction.footprint = std::mem::take(&mut transaction.footprint).read(mark);
+        if !self.names_late_keys(&transaction.footprint) {
+            return false;
         }
-        is_marked
+        let home = Route::of(transaction, self.map()).home;
+        let placement = &mut transaction.header.placement;
+        placement.home = Some(home);
+        placement.late_rules = Some(self.late_rules().len() as u32);
+        true
     }
 
     /// Whether a record at this time is void for the late rules of its epoch, which has this
     /// `seating`. A front that has yet to hear of that epoch can issue such a one (L-1, L-4).
     #[inline]
-    pub fn voids(self: &Arc<Self>, time: Hlc, seating: Option<&Seating>, footprint: &Footprint) -> bool {
+    pub fn voids(self: &Arc<Self>, time: Hlc, seating: Option<&Seating>, transaction: &Transaction) -> bool {
         let layout = self.at(time);
         let closed = seating.and_then(|seating| seating.late().closed.as_ref());
-        let is_known = |key| rules_known_by(key) == Some(layout.late_rules().len());
-        let writes_closed = closed.is_some_and(|closed| closed.may_be_written_by(footprint, layout.map()));
-        let has_other_map = layout.names_late_keys(footprint) && !footprint.reads.iter().any(is_known);
+        let knows_rules = transaction.header.placement.late_rules == Some(layout.late_rules().len() as u32);
+        let writes_closed = closed.is_some_and(|closed| closed.may_be_written_by(transaction, layout.map()));
+        let has_other_map = layout.names_late_keys(&transaction.footprint) && !knows_rules;
         writes_closed && !self.is_planted(GroupBug::WritesWhileClosed) && !self.is_planted(GroupBug::FrontsTrusted)
             || has_other_map && !self.is_planted(GroupBug::RouteKept)
     }
 
     /// Gives a transaction whose home follows from its keys the home that the first map gives it,
-    /// because an earlier record may have left its outcome there (L-5). `mark` adds its other
-    /// marks.
+    /// because an earlier record may have left its outcome there (L-5). `mark` adds the rest
+    /// of its placement.
     pub fn keep_home(&self, transaction: &mut Transaction, mark: fn(&Self, &mut Transaction)) {
         if let Some((_, first)) = self.earlier().last()
             && self.names_late_keys(&transaction.footprint)
@@ -118,8 +119,7 @@ impl Layout {
         {
             let mut before = transaction.clone();
             mark(first, &mut before);
-            let home = Mark::Home(Route::of(&before, first.map()).home);
-            transaction.footprint = std::mem::take(&mut transaction.footprint).read(home.key());
+            transaction.header.placement.home = Some(Route::of(&before, first.map()).home);
         }
     }
 }

@@ -13,11 +13,11 @@ use super::rule::{BUCKETS, Leading, Rule, Target, Widths};
 use super::set::GroupSet;
 use crate::codec;
 use crate::feed::keys::is_of_markers;
+use crate::groups::keys;
 use crate::id::GroupId;
 use crate::key::{Key, KeyRange, SYSTEM_PREFIX, Value};
 use crate::limits::{GROUPS_MAX, MEMBERS_MAX};
 use crate::query::Query;
-use crate::record::marks;
 use crate::table::{name_in, range_of};
 use crate::thunk::{Level, Order, job, protected};
 use crate::transaction::Footprint;
@@ -170,7 +170,7 @@ impl GroupMap {
         }
     }
 
-    /// The group that a mark means by this number.
+    /// The group that a key or a record means by this number.
     #[inline]
     pub(crate) fn named(&self, group: GroupId) -> GroupId {
         if self.all.contains(group) {
@@ -281,7 +281,7 @@ impl GroupMap {
     pub fn locate(&self, key: &Key) -> Location {
         match key.is_system() {
             true => Location {
-                owner: self.named(marks::group_of(key).unwrap_or(GroupId::FIRST)),
+                owner: self.named(keys::group_of(key).unwrap_or(GroupId::FIRST)),
                 partition: None,
                 is_shared: false,
             },

@@ -1,4 +1,4 @@
-//! What a front adds to the footprint of a transaction, so that the footprint alone gives its
+//! How a front chooses the [placement](Placement) of a transaction, which gives its
 //! [route](super::Route). Tests: `tests/groups/open.rs`, and `sim/tests/groups.rs`.
 
 use std::sync::Arc;
@@ -10,13 +10,11 @@ use super::planted::GroupBug;
 use super::set::GroupSet;
 use crate::codec::encoded_len;
 use crate::id::{GroupId, TransactionId};
-use crate::key::{Key, Value};
+use crate::key::Value;
 use crate::limits::{FOOTPRINT_KEYS_MAX, RECORD_BYTES_MAX};
-use crate::record::marks::Mark;
-use crate::record::marks::Marked;
-use crate::record::{Header, Route};
+use crate::record::{Form, Placement, Route, Terms};
 use crate::thunk::Destination;
-use crate::thunk::{Collect, Guarded, Order, Registry, Reservations, Thunk, Wrapped};
+use crate::thunk::{Collect, Order, Registry, Reservations, Thunk};
 use crate::transaction::{Footprint, ThunkId, Transaction};
 
 impl Layout {
@@ -64,48 +62,58 @@ impl Layout {
         })
     }
 
-    /// Whether a marked transaction is still within the limits of a record.
+    /// Whether a placed transaction is still within the limits of a record.
     pub fn fits(transaction: &Transaction) -> bool {
-        transaction.footprint.len() <= FOOTPRINT_KEYS_MAX && encoded_len(transaction) <= RECORD_BYTES_MAX
+        // The build counts too, since the legacy encoding makes a key of it.
+        let header = &transaction.header;
+        let keys = transaction.footprint.len() + header.placement.len() + usize::from(header.content.is_some());
+        keys <= FOOTPRINT_KEYS_MAX && encoded_len(transaction) <= RECORD_BYTES_MAX
     }
 
-    /// Gives a transaction without declared keys the footprint of these claims. With a `chain`,
-    /// that group runs it.
+    /// Gives a transaction without declared keys the footprint and the placement of these claims.
+    /// With a `chain`, that group runs it.
     pub fn mark_claims(&self, transaction: &mut Transaction, claims: &mut Claims, chain: Option<GroupId>) {
-        let (map, Header { call, mark: build, .. }) = (self.map(), Header::of(transaction));
-        let home = self.home_by_id(transaction.id, call.long(), || claims.groups(map));
-        let holds = call.long().is_some_and(|one| one.holder.is_some());
-        if let Some(claim) = claims.sole_partition().filter(|_| chain.is_none() && !holds) {
-            transaction.footprint = marks_of_partition(&claim, home);
-            build.inspect(|build| build.put(&mut transaction.footprint));
+        let map = self.map();
+        let terms = transaction.call.conditions();
+        let home = self.home_by_id(transaction.id, terms, || claims.groups(map));
+        let holds = terms.is_some_and(|terms| terms.holder.is_some());
+        if chain.is_none()
+            && !holds
+            && let Some(claim) = claims.sole_partition()
+        {
+            let (footprint, placement) = within_partition(claim, home);
+            transaction.footprint = footprint;
+            transaction.header.placement = placement.into();
             return;
         }
         let runner = chain.unwrap_or_else(|| claims.runner(map, home));
         loop {
-            transaction.footprint = self.marks_of_claims(claims, runner, home, holds);
-            if chain.is_some() {
-                transaction.footprint = std::mem::take(&mut transaction.footprint).read(Mark::Chain(runner).key());
-            }
-            build.inspect(|build| build.put(&mut transaction.footprint));
+            let (footprint, mut placement) = self.with_claims(claims, runner, home, holds);
+            placement.is_chained = chain.is_some();
+            transaction.footprint = footprint;
+            transaction.header.placement = placement.into();
             if Self::fits(transaction) || !claims.shorten(map) {
                 return;
             }
         }
     }
 
-    fn marks_of_claims(&self, claims: &mut Claims, runner: GroupId, home: GroupId, holds: bool) -> Footprint {
-        let marked = self.with_reservations(claims.footprint(self.map(), runner), None, holds);
-        marked.read(Mark::Home(home).key())
+    fn with_claims(&self, claims: &mut Claims, runner: GroupId, home: GroupId, holds: bool) -> (Footprint, Placement) {
+        let (footprint, mut placement) = claims.for_record(self.map(), runner);
+        // The home is set afterwards, because it has no reservations to end.
+        let footprint = self.with_reservations(footprint, &placement, holds);
+        placement.home = Some(home);
+        (footprint, placement)
     }
 
     /// Gives a transaction with declared keys its home by its id. Handles choose ids whose home is
-    /// that of the keys, and within one group those need no mark. Across groups they do, since a
-    /// runner's mark would give the home otherwise.
+    /// that of the keys, and within one group those need not name it. Across groups they do, since
+    /// the runner would be the home otherwise.
     pub fn mark_home(&self, transaction: &mut Transaction) {
         self.mark(transaction);
         let home = self.home_of(transaction.id);
         if Route::of(transaction, self.map()).participants != GroupSet::default().with(home) {
-            transaction.footprint = std::mem::take(&mut transaction.footprint).read(Mark::Home(home).key());
+            transaction.header.placement.home = Some(home);
         }
     }
 
@@ -113,14 +121,15 @@ impl Layout {
     pub fn mark_runner(&self, transaction: &mut Transaction) {
         self.mark(transaction);
         let Route { evaluators, home, .. } = Route::of(transaction, self.map());
-        if evaluators.len() > 1 {
-            let mut claims = Claims::default();
-            claims.add(self.map(), transaction.footprint.clone());
-            transaction.footprint =
-                std::mem::take(&mut transaction.footprint).read(Mark::Runner(claims.runner(self.map(), home)).key());
-            if !Self::fits(transaction) {
-                Claim::strip(&mut transaction.footprint);
-            }
+        if evaluators.len() <= 1 {
+            return;
+        }
+        let mut claims = Claims::default();
+        claims.add(self.map(), transaction.footprint.clone());
+        transaction.header.placement.runner = Some(claims.runner(self.map(), home));
+        // A runner only saves work, so a record at the limit does without.
+        if !Self::fits(transaction) {
+            transaction.header.placement.runner = None;
         }
     }
 
@@ -128,19 +137,22 @@ impl Layout {
     /// it has room for that. Its home must follow from its id, since the runner would change any
     /// other.
     pub fn mark_chain(&self, transaction: &mut Transaction, runner: GroupId) -> bool {
-        let home = Route::of(transaction, self.map()).home;
-        let marks = [Mark::Home(home), Mark::Runner(runner), Mark::Chain(runner)];
-        let marked = transaction.footprint.clone().read_all(marks.map(Mark::key));
-        let unmarked = std::mem::replace(&mut transaction.footprint, marked);
+        let chained = Placement {
+            home: Some(Route::of(transaction, self.map()).home),
+            runner: Some(runner),
+            is_chained: true,
+            ..Placement::clone(&transaction.header.placement)
+        };
+        let before = std::mem::replace(&mut transaction.header.placement, chained.into());
         let fits = Self::fits(transaction);
         if !fits {
-            transaction.footprint = unmarked;
+            transaction.header.placement = before;
         }
         fits
     }
 
-    fn home_by_id(&self, id: TransactionId, wrapped: Option<&Wrapped>, touched: impl FnOnce() -> GroupSet) -> GroupId {
-        match wrapped.and_then(|wrapped| wrapped.keys.run()) {
+    fn home_by_id(&self, id: TransactionId, terms: Option<&Terms>, touched: impl FnOnce() -> GroupSet) -> GroupId {
+        match terms.and_then(|terms| terms.keys.run()) {
             // A job takes effect once by its own row.
             Some(run) => self.map().owner(&run.id.job_key()),
             None if self.is_planted(GroupBug::HomeByKey) => touched().iter().last().unwrap_or(GroupId::FIRST),
@@ -148,75 +160,68 @@ impl Layout {
         }
     }
 
-    /// Completes the footprint that a registry has computed. Returns whether it has changed it.
+    /// Places a transaction whose footprint a registry has computed, unless it has a runner
+    /// already. Returns whether it may have grown beyond that footprint.
     pub fn mark(&self, transaction: &mut Transaction) -> bool {
-        if Route::runner(&transaction.footprint).is_some() {
+        let Transaction {
+            id,
+            call,
+            footprint,
+            header,
+        } = transaction;
+        let placement = &mut header.placement;
+        if placement.runner.is_some() {
             return true;
         }
-        let wrapped = Header::of(transaction).call.long().filter(|one| one.yields()).cloned();
-        let Transaction {
-            id, thunk, footprint, ..
-        } = transaction;
-        let is_for_all = |key: &Key| self.map().is_for_all(key);
-        let is_plain = footprint.unmarked_reads().last().is_none_or(|key| !key.is_system())
-            && !footprint.writes.iter().any(is_for_all);
-        let is_guarded = Guarded::is(thunk);
-        if wrapped.is_none() && is_plain && !is_guarded && !Order::is_given_by(thunk) {
-            return false;
+        let map = self.map();
+        let terms = call.conditions().filter(|terms| terms.yields());
+        if let Some(terms) = terms.filter(|terms| terms.group().is_some()) {
+            // Its group grants it all keys, so only those of the guards are left to name.
+            *footprint = terms.with_guards(Footprint::new());
         }
-        let named_home = Mark::among(&footprint.reads).find(|mark| matches!(mark, Mark::Home(_)));
-        let build_and_trust = Marked::of(footprint).and(footprint.reads.last().cloned());
-        Marked::take(footprint);
-        let mut marked = std::mem::take(footprint);
-        if let Some(wrapped) = wrapped.as_ref().filter(|wrapped| wrapped.group().is_some()) {
-            marked = wrapped.with_guards(Footprint::new());
+        if footprint.writes.iter().any(|key| map.is_for_all(key)) {
+            placement.is_everywhere = true;
         }
-        // Guards may name any key.
-        marked.reads.retain(|key| Mark::of(key).is_none());
-        let mut marks = Vec::from_iter(marked.writes.iter().any(is_for_all).then_some(Mark::Everywhere));
-        let home = self.home_by_id(*id, wrapped.as_ref(), || self.map().touched_by(&marked));
-        if let Some(wrapped) = &wrapped {
-            let open = wrapped.group().map(|group| self.map().owner(&Mark::Open(group).key()));
-            marks.extend([Mark::Home(home)].into_iter().chain(open.map(Mark::Open)));
-            marked = self.with_reservations(marked, open, wrapped.holder.is_some());
-        } else if is_guarded {
-            marks.push(Mark::Home(home));
-        } else if &*thunk.name == Collect::NAME {
-            let by_key = marked.writes.first().map(|key| Mark::Home(self.map().owner(key)));
-            marks.extend(named_home.or(by_key));
-        } else if Order::is_given_by(thunk) {
+
+        if let Some(terms) = terms {
+            // Another attempt under the same id may have other keys (I-34).
+            placement.home = Some(self.home_by_id(*id, Some(terms), || map.touched_by(footprint)));
+            placement.open_in = terms.group().map(|group| map.named(group));
+            let roles = Placement {
+                open_in: placement.open_in,
+                ..Placement::default()
+            };
+            *footprint = self.with_reservations(std::mem::take(footprint), &roles, terms.holder.is_some());
+        } else if matches!(call.form(), Form::Legacy(_)) {
+            placement.home = Some(self.home_by_id(*id, None, || map.touched_by(footprint)));
+        } else if call.thunk.name == Collect::NAME {
+            // It writes the key of an order too, which would make the first group its home.
+            placement.home = placement.home.or(footprint.writes.first().map(|key| map.owner(key)));
+        } else if Order::is_given_by(&call.thunk) {
             // Its ranges are deleted without being read.
-            marked.ranges.clear();
-            marks.push(Mark::Everywhere);
-        } else {
-            marks.extend(named_home);
+            footprint.ranges.clear();
+            placement.home = None;
+            placement.is_everywhere = true;
         }
-        *footprint = marked.read_all(marks.into_iter().map(Mark::key));
-        footprint.reads.extend(build_and_trust);
-        true
+        !placement.is_empty()
     }
 
     /// Replaces the key of the reservations by those of the groups in which the transaction writes.
-    /// If it holds a reservation, that ends in all groups that it touches.
-    fn with_reservations(&self, mut footprint: Footprint, open: Option<GroupId>, holds: bool) -> Footprint {
+    /// If it `holds` a reservation, that ends in all groups that it touches.
+    fn with_reservations(&self, mut footprint: Footprint, placement: &Placement, holds: bool) -> Footprint {
         footprint.reads.retain(|key| !Reservations::is_under(key));
         footprint.writes.retain(|key| !Reservations::is_under(key));
-        let groups: GroupSet = match open {
-            Some(group) => GroupSet::default().with(group),
-            None if holds => self.map().touched_by(&footprint),
-            None => {
-                let claimed = Claim::all_in(&footprint)
-                    .filter(|claim| claim.mode != Mode::Reads)
-                    .map(|claim| claim.group);
-                footprint
-                    .writes
-                    .iter()
-                    .map(|key| self.map().owner(key))
-                    .chain(claimed)
-                    .collect()
-            }
+        let groups: GroupSet = if let Some(group) = placement.open_in {
+            GroupSet::default().with(group)
+        } else if holds {
+            let touched = self.map().touched_by(&footprint);
+            placement.groups().fold(touched, GroupSet::with)
+        } else {
+            let written = footprint.writes.iter().map(|key| self.map().owner(key));
+            let claims = placement.claims.iter().filter(|claim| claim.mode != Mode::Reads);
+            written.chain(claims.map(|claim| claim.group)).collect()
         };
-        let lists: Vec<Key> = groups.iter().map(Reservations::key_in).collect();
+        let lists = groups.iter().map(Reservations::key_in);
         if holds {
             footprint.write_all(lists)
         } else {
@@ -225,21 +230,19 @@ impl Layout {
     }
 }
 
-/// [`Layout::marks_of_claims`] for the most common call, which stays within one partition.
-fn marks_of_partition(claim: &Claim, home: GroupId) -> Footprint {
-    // The last place is for the mark of the build.
-    let mut reads = Vec::with_capacity(5);
-    reads.extend([
-        Mark::Home(home).key(),
-        claim.key(),
-        Reservations::key_in(claim.group),
-        Mark::Runner(claim.group).key(),
-    ]);
+/// [`Layout::with_claims`] for the most common call, which stays within one partition.
+fn within_partition(claim: Claim, home: GroupId) -> (Footprint, Placement) {
     let footprint = Footprint {
-        reads,
+        reads: vec![Reservations::key_in(claim.group)],
         ..Footprint::new()
     };
-    footprint.in_order()
+    let placement = Placement {
+        home: Some(home),
+        runner: Some(claim.group),
+        claims: vec![claim],
+        ..Placement::default()
+    };
+    (footprint, placement)
 }
 
 #[cfg(test)]
@@ -247,16 +250,18 @@ mod tests {
     use super::*;
     use crate::groups::GroupMap;
     use crate::id::NodeId;
+    use crate::key::Key;
+    use crate::record::Submitted;
 
     #[test]
-    fn the_short_path_for_one_partition_gives_the_same_marks() {
+    fn the_short_path_for_one_partition_gives_the_same_record() {
         let layout = Layout::new(GroupMap::new(3, []).unwrap(), |group| vec![NodeId::new(group.number())]).unwrap();
         for (hash, home) in (0..30).zip(layout.map().all().iter().cycle()) {
             let mut claims = Claims::default();
             claims.add_partition(layout.map(), hash);
             let (short, runner) = (claims.sole_partition().unwrap(), claims.runner(layout.map(), home));
-            let general = layout.marks_of_claims(&mut claims, runner, home, false);
-            assert_eq!(marks_of_partition(&short, home), general);
+            let general = layout.with_claims(&mut claims, runner, home, false);
+            assert_eq!(within_partition(short, home), general);
         }
     }
 
@@ -267,15 +272,10 @@ mod tests {
             let keys = (0..8)
                 .filter(|bit| keys >> bit & 1 == 1)
                 .map(|bit| Key::new(format!("key-{bit}")));
-            let mut call = Transaction {
-                id: TransactionId::from_parts(millis, [0; 10]),
-                thunk: ThunkId {
-                    name: "count".into(),
-                    version: 1,
-                },
-                arguments: Value::default(),
-                footprint: Footprint::new().write_all(keys),
-            };
+            let name = "count".into();
+            let submitted = Submitted::bare(ThunkId { name, version: 1 }, Value::default());
+            let id = TransactionId::from_parts(millis, [0; 10]);
+            let mut call = Transaction::new(id, submitted, Footprint::new().write_all(keys));
             layout.mark_home(&mut call);
             layout.mark_runner(&mut call);
             assert_eq!(Route::of(&call, layout.map()).home, layout.home_of(call.id), "{call:?}");

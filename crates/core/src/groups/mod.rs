@@ -9,6 +9,7 @@ mod contribution;
 pub mod decreed;
 mod forget;
 pub mod implied;
+pub mod keys;
 mod late;
 mod layout;
 mod map;

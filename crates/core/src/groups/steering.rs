@@ -4,7 +4,6 @@ use crate::groups::seating::check_late;
 use crate::groups::{Claims, Layout, Rule};
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Key, Value};
-use crate::record::Header;
 use crate::thunk::Registry;
 use crate::time::Hlc;
 use crate::transaction::{Footprint, ThunkId, Transaction};
@@ -31,9 +30,12 @@ pub fn destination(registry: &Registry, id: TransactionId, called: (&ThunkId, &V
 
 /// The partition that a handle would have sent along with a transaction.
 pub fn first_partition(layout: &Layout, registry: &Registry, transaction: &Transaction) -> Option<u64> {
-    let call = Some(Header::of(transaction).call).filter(|call| call.is_open() && call.is_of_program())?;
+    let call = &transaction.call;
+    if !call.is_open() || !call.is_of_program() {
+        return None;
+    }
     layout
-        .destination(registry, transaction.id, (&call.thunk, &call.arguments()))?
+        .destination(registry, transaction.id, (&call.thunk, &call.arguments))?
         .1
 }
 
@@ -44,7 +46,7 @@ pub fn steers_ids(registry: &Registry) -> bool {
 
 /// Gives a transaction the home that a front gives it in a cluster that began at the current level.
 pub fn mark_home(layout: &Layout, transaction: &mut Transaction) {
-    if !layout.is_uniform() && Header::of(transaction).call.is_declared_by_program() {
+    if !layout.is_uniform() && transaction.call.is_declared_by_program() {
         layout.mark_home(transaction);
     }
 }

@@ -1,142 +1,138 @@
-//! A record, parsed once for all the questions that one stage asks of it.
+//! What nodes add to a call before it is logged, and the questions that need both.
 
-use super::marks::Marked;
-use super::submitted::{Kind, Submitted};
+use super::placement::BoxedPlacement;
+use super::rules::Rules;
+use super::submitted::{Form, Submitted};
 use super::trust::Trust;
-use crate::id::NodeId;
+use crate::id::TransactionId;
 use crate::thunk::build::Build;
-use crate::thunk::job::MAINTENANCE_PREFIX;
 use crate::thunk::restore::is_data;
-use crate::thunk::{Collect, RunFailed, needs_stamp};
-use crate::transaction::{Content, ThunkId, Transaction};
+use crate::thunk::{Collect, Level, RunFailed, needs_stamp};
+use crate::transaction::{Content, Footprint, ThunkId, Transaction};
 
-/// What a record says of itself. Making one allocates nothing, unless its wrapper is a long one.
-pub struct Header<'a> {
-    pub transaction: &'a Transaction,
-    pub call: Submitted<'a>,
-    /// What the node that admitted it has added.
-    pub(crate) mark: Option<Marked>,
-    pub(crate) is_tentative: bool,
+/// From this level on, every member reads the [tagged](Encoding::Tagged) encoding.
+const TAGGED: Level = Level::new(7);
+
+/// No client can send any of this.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Header {
+    pub rules: Rules,
+    /// The build whose code the record needs; `None` if every replica runs it with its own.
+    pub build: Option<Build>,
+    /// The hash of the arguments by name. It is the same under every build, and a follower could
+    /// not compute it. A record with a build has one.
+    pub content: Option<Content>,
+    /// Only a record with a build trusts fewer than all members.
+    pub trust: Trust,
+    pub placement: BoxedPlacement,
+    pub encoding: Encoding,
 }
 
-impl<'a> Header<'a> {
+/// How a record or a decree is written. Nodes learn of a new level at different moments, so each
+/// keeps the encoding in which it was issued, and its bytes say which that is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Encoding {
+    /// That of release 0.5.0, which every member reads.
+    #[default]
+    Legacy,
+    Tagged,
+}
+
+impl Encoding {
+    /// The encoding for what is issued in a cluster that has reached `level`.
     #[inline]
-    pub fn of(transaction: &'a Transaction) -> Self {
+    pub fn at(level: Level) -> Self {
+        if level >= TAGGED { Self::Tagged } else { Self::Legacy }
+    }
+
+    /// The level that a data directory needs in order to hold this encoding.
+    pub fn level(self) -> Level {
+        match self {
+            Self::Legacy => Level::FLOOR,
+            Self::Tagged => TAGGED,
+        }
+    }
+}
+
+impl Transaction {
+    /// A transaction that no node has [stamped](super::stamp) yet.
+    #[inline]
+    pub fn new(id: TransactionId, call: Submitted, footprint: Footprint) -> Self {
+        let rules = match call.form() {
+            Form::Bare | Form::Legacy(_) => Rules::Bare,
+            Form::Declared | Form::Open | Form::Conditional(_) => Rules::LATEST,
+        };
+        let header = Header {
+            rules,
+            ..Header::default()
+        };
         Self {
-            transaction,
-            call: Submitted::parse(&transaction.thunk, &transaction.arguments),
-            mark: Marked::of(&transaction.footprint),
-            is_tentative: false,
+            id,
+            call,
+            footprint,
+            header,
         }
     }
 
-    /// For a run whose result may be thrown away, which does not count as a call of its thunk.
-    pub fn tentative(transaction: &'a Transaction) -> Self {
+    /// The transaction that is evaluated in place of this one if a decree skips it. It keeps the
+    /// footprint and the placement, so the same groups take part and give the same contributions.
+    pub fn skipped(&self) -> Self {
+        let header = Header {
+            rules: Rules::Bare,
+            // Every build knows the outcome.
+            build: None,
+            ..self.header.clone()
+        };
         Self {
-            is_tentative: true,
-            ..Self::of(transaction)
+            id: self.id,
+            call: Submitted::skipped(),
+            footprint: self.footprint.clone(),
+            header,
         }
-    }
-
-    /// The build whose code it needs.
-    #[inline]
-    pub fn build(&self) -> Option<Build> {
-        self.mark?.build.filter(|_| self.call.kind != Kind::Skipped)
-    }
-
-    pub fn trust(&self) -> Trust<'a> {
-        Trust::of(&self.transaction.footprint)
     }
 
     /// What is kept with its outcome, to recognise a repetition in any build.
+    #[inline]
     pub fn content(&self) -> Content {
-        self.mark.map_or_else(|| self.call.content(), |mark| mark.content)
+        self.header.content.unwrap_or_else(|| self.call.content())
     }
 
     /// Whether it is a call that the active build has not admitted.
     #[inline]
     pub fn is_void(&self, active: Option<Build>) -> bool {
-        active.is_some_and(|active| match self.build() {
-            Some(build) => build != active && self.call.kind != Kind::Switch,
-            None => self.call.is_of_program(),
-        })
-    }
-
-    /// Whether it declares, builds or migrates tables.
-    #[inline]
-    pub fn is_maintenance(&self) -> bool {
-        self.call.kind == Kind::Switch || self.call.thunk.name.starts_with(MAINTENANCE_PREFIX)
-    }
-
-    /// Whether it has to wait for the end of a restore. A restore declares its tables.
-    pub fn is_fenced_out(&self) -> bool {
-        let (call, footprint) = (&self.call, &self.transaction.footprint);
-        let is_maintenance = call.thunk.name.starts_with(MAINTENANCE_PREFIX);
-        let is_exempt = needs_stamp(&call.thunk) || is_maintenance || Kind::of(&call.thunk) == Kind::Switch;
-        let keys = footprint.reads.iter().chain(&footprint.writes);
-        !is_exempt && (call.is_of_program() || call.is_open() || is_data(keys, footprint.ranges.iter()))
-    }
-}
-
-/// The thunks without which `transaction` cannot be evaluated: its own thunk, and, if that is a
-/// wrapper, the thunk that its arguments name.
-///
-/// A thunk that another thunk [calls](crate::thunk::Evaluation::call) by its type is part of the
-/// code of the caller, and is not listed.
-pub fn required(transaction: &Transaction) -> impl Iterator<Item = ThunkId> {
-    Submitted::parse(&transaction.thunk, &transaction.arguments).required()
-}
-
-/// Whether nodes submit such a transaction themselves, for the schedule or for what has expired.
-pub fn is_submitted_by_nodes(transaction: &Transaction) -> bool {
-    let call = Header::of(transaction).call;
-    let own = [ThunkId::of::<RunFailed>(), ThunkId::of::<Collect>()];
-    call.run().is_some() || call.kind == Kind::Switch || own.contains(&call.thunk)
-}
-
-impl Transaction {
-    /// The thunk that the caller submitted, without any wrapper of Plimsoll's.
-    pub fn submitted_thunk(&self) -> ThunkId {
-        Submitted::parse(&self.thunk, &self.arguments).thunk
-    }
-}
-
-/// Whether a node may apply the result of a record before a majority has it.
-pub fn trusts(transaction: &Transaction, node: NodeId) -> bool {
-    Header::of(transaction).trust().includes(node)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::codec;
-    use crate::id::TransactionId;
-    use crate::key::Value;
-    use crate::thunk::{Guarded, Guards};
-    use crate::transaction::Footprint;
-
-    fn thunk(name: &str, version: u32) -> ThunkId {
-        let name = name.into();
-        ThunkId { name, version }
-    }
-
-    fn needs(thunk: ThunkId, arguments: Value) -> Vec<ThunkId> {
-        let transaction = Transaction {
-            id: TransactionId::from_u128(1),
-            thunk,
-            arguments,
-            footprint: Footprint::default(),
+        let Some(active) = active else {
+            return false;
         };
-        required(&transaction).collect()
+        match self.header.build {
+            // A switch names the build that it makes active.
+            Some(build) => build != active && !self.call.is_switch(),
+            // It was admitted before the first switch, and its replicas may have different code.
+            None => self.call.is_of_program(),
+        }
     }
 
-    #[test]
-    fn a_guarded_transaction_needs_the_guarded_thunk_and_another_only_its_own() {
-        let (inner, outer) = (thunk("transfer", 2), ThunkId::of::<Guarded>());
-        assert_eq!(needs(inner.clone(), Value::default()), vec![inner.clone()]);
-        let guarded = Guarded::new(&inner, Value::default(), Guards::default(), None);
-        let arguments = codec::encode_value(&guarded).expect("small");
-        assert_eq!(needs(outer.clone(), arguments), [outer.clone(), inner]);
-        assert_eq!(needs(outer.clone(), "no such arguments".into()), [outer]);
+    /// Whether it has to wait for the end of a restore.
+    pub fn is_fenced_out(&self) -> bool {
+        let call = &self.call;
+        // A restore declares its tables, and administers the database.
+        if call.is_maintenance() || needs_stamp(&call.thunk) {
+            return false;
+        }
+        let Footprint { reads, ranges, writes } = &self.footprint;
+        call.is_of_program() || call.is_open() || is_data(reads.iter().chain(writes), ranges.iter())
+    }
+
+    /// Whether nodes submit such a transaction themselves, for the schedule or for what has expired.
+    pub fn is_submitted_by_nodes(&self) -> bool {
+        let own = [ThunkId::of::<RunFailed>(), ThunkId::of::<Collect>()];
+        self.call.run().is_some() || self.call.is_switch() || own.contains(&self.call.thunk)
+    }
+
+    /// Whether it is a link in the chain of its runner. Keys of the system get no start values, so
+    /// their writers are none.
+    #[inline]
+    pub fn is_link(&self) -> bool {
+        let writes_system_key = self.footprint.writes.last().is_some_and(|key| key.is_system());
+        self.header.placement.is_chained && !writes_system_key
     }
 }

@@ -1,26 +1,23 @@
-//! What the bytes of a record mean: its wrapper, the stamp of its rules, and the marks among its
-//! keys.
-//!
-//! [`Transaction`](crate::transaction::Transaction) is released and stored, so it cannot gain a
-//! field. Everything that later releases say about a record is therefore encoded in its arguments
-//! and its footprint. This module alone knows how; other code asks a [`Header`].
+//! What a record says beside its keys: the call with its terms, and the header that nodes add.
 
+mod bytes;
 mod header;
-pub mod marks;
+pub mod legacy;
+mod placement;
 mod route;
 mod rules;
-mod skipped;
-pub mod stamp;
+mod skip;
+mod stamp;
 mod submitted;
+mod terms;
 mod trust;
-mod wrapped;
 
-pub use header::{Header, is_submitted_by_nodes, required, trusts};
+pub use header::{Encoding, Header};
+pub use placement::{BoxedPlacement, Placement};
 pub use route::Route;
-pub(crate) use rules::Rules;
-pub use skipped::Skipped;
+pub use rules::Rules;
+pub use skip::{Class, Skip, Voiding};
 pub use stamp::stamp;
-pub use submitted::{Kind, Submitted, content_of, unwrapped};
+pub use submitted::{Form, Submitted};
+pub use terms::{Keys, Retry, Stages, Terms};
 pub use trust::{Trust, Trusted};
-pub(crate) use wrapped::Declaration;
-pub use wrapped::{Keys, Retry, Stages, Wrapped};

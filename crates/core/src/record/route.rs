@@ -1,10 +1,8 @@
-//! The groups that a transaction touches. Every node computes them from the footprint and the map,
-//! so a record need not name them.
+//! The groups that a transaction touches. Every node computes them from the record and the map, so
+//! a record need not list them.
 
-use super::marks::Mark;
-use crate::groups::{Claim, GroupMap, GroupSet};
+use crate::groups::{GroupMap, GroupSet};
 use crate::id::GroupId;
-use crate::key::Key;
 use crate::thunk::{Order, Resolve};
 use crate::transaction::{Footprint, Transaction};
 
@@ -22,53 +20,46 @@ pub struct Route {
 impl Route {
     /// The route of a transaction.
     pub fn of(transaction: &Transaction, map: &GroupMap) -> Self {
-        if Resolve::is(&transaction.thunk) {
-            // An id does not say where its home is.
+        if Resolve::is(&transaction.call.thunk) {
+            // The id that it asks about does not say where its home is.
             return Self {
                 participants: map.all(),
                 evaluators: map.all(),
                 home: GroupId::FIRST,
             };
         }
-        let (Footprint { ranges, writes, .. }, reads) =
-            (&transaction.footprint, transaction.footprint.unmarked_reads());
-        let (mut home, mut evaluators) = (None, GroupSet::default());
-        for mark in Mark::among(reads) {
-            match mark {
-                Mark::Home(group) => home = Some(map.named(group)),
-                Mark::Open(group) => evaluators = evaluators.with(group),
-                Mark::Runner(group) => {
-                    let scanned = ranges.iter().flat_map(|range| map.owners(range).iter());
-                    let claimed = Claim::all_in(&transaction.footprint).map(|claim| claim.group);
-                    evaluators = scanned.chain(claimed).fold(evaluators.with(group), GroupSet::with);
-                }
-                Mark::Everywhere => evaluators = map.all(),
-                Mark::Chain(_) | Mark::Reservations(_) => {}
+        let Footprint { reads, ranges, writes } = &transaction.footprint;
+        let placement = &transaction.header.placement;
+        let home = match placement.home {
+            Some(home) => map.named(home),
+            None => home_by_key(transaction, map),
+        };
+        let scanned = ranges
+            .iter()
+            .fold(GroupSet::default(), |groups, range| groups.and(map.owners(range)));
+
+        let mut evaluators = GroupSet::default().with(home);
+        // An order concerns each group that takes part, and not the owner of its key.
+        for key in writes.iter().filter(|key| !Order::is_under(key)) {
+            evaluators = evaluators.with(map.owner(key));
+        }
+        if let Some(group) = placement.open_in {
+            evaluators = evaluators.with(map.named(group));
+        }
+        if let Some(runner) = placement.runner {
+            // The runner may fetch from these groups, which learn from the result that it is done.
+            evaluators = evaluators.with(map.named(runner)).and(scanned);
+            for claim in &placement.claims {
+                evaluators = evaluators.with(map.named(claim.group));
             }
         }
-        // A guarded record of the release before has no mark. It touches the key of the
-        // reservations, which gives all starts under one id one home (I-27).
-        let home = home.unwrap_or_else(|| {
-            let system = writes
-                .last()
-                .into_iter()
-                .chain(reads.last())
-                .find(|key| key.is_system());
-            let least = writes
-                .first()
-                .or(reads.first())
-                .or(ranges.first().map(|range| range.start()));
-            system.or(least).map_or(GroupId::FIRST, |key| map.owner(key))
-        });
-        let written = writes.iter().filter(|key| !Order::is_under(key));
-        let evaluators = written
-            .map(|key| map.owner(key))
-            .fold(evaluators.with(home), GroupSet::with);
-        let of_keys = reads.iter().map(|key| map.owner(key)).fold(evaluators, GroupSet::with);
-        let participants = ranges
+        if placement.is_everywhere {
+            evaluators = map.all();
+        }
+
+        let participants = reads
             .iter()
-            .map(|range| map.owners(range))
-            .fold(of_keys, GroupSet::and);
+            .fold(evaluators.and(scanned), |groups, key| groups.with(map.owner(key)));
         Self {
             participants,
             evaluators,
@@ -76,32 +67,10 @@ impl Route {
         }
     }
 
-    /// The group in which a transaction is open. That group alone runs its thunk, and tells the
-    /// outcome to the home.
-    pub fn open_in(transaction: &Transaction) -> Option<GroupId> {
-        Mark::among(&transaction.footprint.reads).find_map(|mark| match mark {
-            Mark::Open(group) => Some(group),
-            _ => None,
-        })
-    }
-
-    /// The group that runs a record for all the others, if its footprint names one.
-    pub fn runner(footprint: &Footprint) -> Option<GroupId> {
-        Mark::among(&footprint.reads).find_map(|mark| match mark {
-            Mark::Runner(group) => Some(group),
-            _ => None,
-        })
-    }
-
-    /// Whether a record of this runner is a link of its chain. Keys of the system get no start
-    /// values, so their writers are none.
-    pub fn is_link(footprint: &Footprint, runner: GroupId) -> bool {
-        Mark::Chain(runner).is_in(footprint) && !footprint.writes.last().is_some_and(Key::is_system)
-    }
-
     /// The groups in which the thunk runs.
     pub fn runners(transaction: &Transaction, map: &GroupMap) -> GroupSet {
-        match Self::runner(&transaction.footprint).or_else(|| Self::open_in(transaction)) {
+        let placement = &transaction.header.placement;
+        match placement.runner.or(placement.open_in) {
             Some(group) => GroupSet::default().with(group),
             None => Self::of(transaction, map).evaluators,
         }
@@ -109,20 +78,45 @@ impl Route {
 
     /// Whether a transaction's thunk may touch only rows of `group`. Its home may be another.
     pub fn stays_in(transaction: &Transaction, group: GroupId, map: &GroupMap) -> bool {
-        let Footprint { ranges, writes, .. } = &transaction.footprint;
-        let mut keys = transaction.footprint.unmarked_reads().iter().chain(writes);
-        match Self::open_in(transaction) {
-            Some(open) => open == group,
-            None => {
-                keys.all(|key| key.is_system() || map.is_shared(key) || map.owner(key) == group)
-                    && ranges.iter().all(|range| map.owners(range).iter().eq([group]))
-                    && Claim::all_in(&transaction.footprint).all(|claim| claim.group == group)
-            }
+        let placement = &transaction.header.placement;
+        if let Some(open) = placement.open_in {
+            return open == group;
         }
+        let Footprint { reads, ranges, writes } = &transaction.footprint;
+        let mut keys = reads.iter().chain(writes);
+        keys.all(|key| key.is_system() || map.is_shared(key) || map.owner(key) == group)
+            && ranges.iter().all(|range| map.owners(range).iter().eq([group]))
+            && placement.claims.iter().all(|claim| claim.group == group)
     }
 
     /// Whether more than one group takes part.
     pub fn is_across(&self) -> bool {
         self.participants.len() > 1
     }
+}
+
+/// The home of a record that names none. Logged records rely on the order of these cases, because
+/// a retry must find the outcome in the same group (I-34).
+fn home_by_key(transaction: &Transaction, map: &GroupMap) -> GroupId {
+    let Footprint { reads, ranges, writes } = &transaction.footprint;
+    let placement = &transaction.header.placement;
+    // Keys of the system sort last. They come first here, since all attempts under one id touch the
+    // key of the reservations, whichever other keys their stages have chosen (I-27).
+    if let Some(key) = writes.last().filter(|key| key.is_system()) {
+        return map.owner(key);
+    }
+    if let Some(runner) = placement.runner {
+        return map.named(runner);
+    }
+    if placement.is_everywhere {
+        return GroupId::FIRST;
+    }
+    if let Some(key) = reads.last().filter(|key| key.is_system()) {
+        return map.owner(key);
+    }
+    let least = writes
+        .first()
+        .or(reads.first())
+        .or(ranges.first().map(|range| range.start()));
+    least.map_or(GroupId::FIRST, |key| map.owner(key))
 }

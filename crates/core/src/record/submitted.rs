@@ -1,201 +1,174 @@
-//! A thunk with its arguments as a client has sent them, parsed: what lies inside the wrapper.
+//! A call as a client submits it: a thunk, its arguments, and the terms of its evaluation.
 
-use std::borrow::Cow;
-
-use super::rules::Rules;
-use super::skipped::Skipped;
-use super::wrapped::plain::Plain;
-use super::wrapped::{Keys, Retry, Wrapped};
-use crate::codec::{self, DecodeError};
+use super::legacy::{self, Unconverted};
+use super::terms::{Keys, Retry, Terms};
+use crate::codec::encoded_len;
 use crate::id::TransactionId;
 use crate::key::Value;
+use crate::thunk::RESERVED_PREFIX;
 use crate::thunk::build::is_switch;
-use crate::thunk::job::{Run, wraps_program};
-use crate::thunk::{Guarded, RESERVED_PREFIX};
-use crate::transaction::{Content, ThunkId, ThunkName};
+use crate::thunk::job::{MAINTENANCE_PREFIX, Run, wraps_program};
+use crate::transaction::{Content, ThunkId};
 
-/// What the outer thunk of a record is. That takes no look at the arguments.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// The submitted thunk itself.
-    Bare,
-    Wrapped,
-    Guarded,
-    Switch,
-    Skipped,
-}
+/// The thunk of a call that a decree has skipped. No registry holds it, so no client can submit it.
+const SKIPPED: &str = "plimsoll.skipped";
 
-impl Kind {
-    #[inline]
-    pub fn of(thunk: &ThunkId) -> Self {
-        match thunk {
-            _ if Wrapped::is(thunk) => Self::Wrapped,
-            _ if !thunk.name.starts_with(RESERVED_PREFIX) => Self::Bare,
-            _ if Guarded::is(thunk) => Self::Guarded,
-            _ if is_switch(thunk) => Self::Switch,
-            _ if Skipped::is(thunk) => Self::Skipped,
-            _ => Self::Bare,
-        }
-    }
-
-    pub(crate) fn is_wrapper(self) -> bool {
-        matches!(self, Self::Wrapped | Self::Guarded)
-    }
-}
-
-/// A call, parsed. Nearly all wrappers are short, and those are not copied.
-pub struct Submitted<'a> {
-    /// The thunk that the caller submitted; the wrapper, if that is malformed.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Submitted {
+    /// The code to evaluate.
     pub thunk: ThunkId,
-    pub kind: Kind,
-    outer: &'a ThunkId,
-    encoded: &'a Value,
-    inside: Inside<'a>,
+    /// The encoded arguments.
+    pub arguments: Value,
+    pub(super) form: Form,
 }
 
-enum Inside<'a> {
-    /// There is no wrapper.
-    Nothing,
-    Short(Plain<'a>),
-    Long(Box<Wrapped>),
-    Guarded(Box<Guarded>),
-    Malformed(Box<DecodeError>),
+/// The [terms](Terms) of a call. Nearly all calls have one of two, which need no allocation.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Form {
+    /// None: the thunk touches its footprint, and yields to no reservation. Built-in thunks are
+    /// submitted this way.
+    Bare,
+    /// A first attempt without stages, with [`Keys::Declared`].
+    Declared,
+    /// The same with [`Keys::Open`].
+    Open,
+    /// Any other terms.
+    Conditional(Box<Terms>),
+    /// What an earlier release has logged, and no terms can say.
+    Legacy(Box<Unconverted>),
 }
 
-impl<'a> Submitted<'a> {
+impl Submitted {
+    /// A call without terms.
     #[inline]
-    pub fn parse(outer: &'a ThunkId, encoded: &'a Value) -> Self {
-        if Wrapped::is(outer)
-            && let Some(plain) = Plain::parse(encoded)
-            && let Some(thunk) = plain.thunk()
-        {
-            let (kind, inside) = (Kind::Wrapped, Inside::Short(plain));
-            return Self {
-                thunk,
-                kind,
-                outer,
-                encoded,
-                inside,
-            };
-        }
-        Self::parse_other(outer, encoded)
+    pub fn bare(thunk: ThunkId, arguments: Value) -> Self {
+        let form = Form::Bare;
+        Self { thunk, arguments, form }
     }
 
-    /// The thunk inside a short wrapper, for those who only look it up; `None` for any other call.
+    /// The first attempt at a thunk without stages.
     #[inline]
-    pub fn short_thunk(outer: &ThunkId, encoded: &'a Value) -> Option<ThunkName<'a>> {
-        Some(Plain::parse(encoded).filter(|_| Wrapped::is(outer))?.borrowed_thunk())
-    }
-
-    /// Parses a call that is not in a short wrapper.
-    #[inline(never)]
-    fn parse_other(outer: &'a ThunkId, encoded: &'a Value) -> Self {
-        let kind = Kind::of(outer);
-        let parsed = match kind {
-            Kind::Wrapped => Wrapped::decode(encoded).map(|one| (one.thunk.clone(), Inside::Long(Box::new(one)))),
-            Kind::Guarded => {
-                // Such a record has no stamp, so the rules of the first release decode it.
-                let _unrevised = codec::unrevised();
-                codec::decode_value(encoded).map(|one: Guarded| (one.guarded(), Inside::Guarded(Box::new(one))))
-            }
-            Kind::Bare | Kind::Switch | Kind::Skipped => Ok((outer.clone(), Inside::Nothing)),
+    pub fn new(thunk: ThunkId, arguments: Value, keys: Keys) -> Self {
+        let form = match keys {
+            Keys::Declared => Form::Declared,
+            Keys::Open => Form::Open,
+            keys => Form::Conditional(Box::new(Terms::new(keys))),
         };
-        let (thunk, inside) = parsed.unwrap_or_else(|error| (outer.clone(), Inside::Malformed(Box::new(error))));
-        Self {
-            thunk,
-            kind,
-            outer,
-            encoded,
-            inside,
-        }
+        Self { thunk, arguments, form }
     }
 
-    /// The arguments of the submitted thunk.
+    /// A call on any terms.
+    pub fn on_terms(thunk: ThunkId, arguments: Value, terms: Terms) -> Self {
+        // Equal calls must compare equal, so the usual terms have only their short forms.
+        if terms.stages.is_none() && terms.holder.is_none() && terms.retry.is_none() {
+            return Self::new(thunk, arguments, terms.keys);
+        }
+        let form = Form::Conditional(Box::new(terms));
+        Self { thunk, arguments, form }
+    }
+
+    /// The same thunk with the same arguments, on other terms.
+    pub fn with_terms(&self, terms: Terms) -> Self {
+        Self::on_terms(self.thunk.clone(), self.arguments.clone(), terms)
+    }
+
+    /// What is evaluated in place of a call that a decree skips. It touches nothing, and aborts
+    /// with [`Abort::Skipped`](crate::transaction::Abort::Skipped).
+    pub(super) fn skipped() -> Self {
+        let name = SKIPPED.into();
+        Self::bare(ThunkId { name, version: 1 }, Value::default())
+    }
+
     #[inline]
-    pub fn arguments(&self) -> Cow<'_, Value> {
-        match &self.inside {
-            Inside::Nothing | Inside::Malformed(_) => Cow::Borrowed(self.encoded),
-            Inside::Short(plain) => Cow::Owned(Value::new(plain.arguments)),
-            Inside::Long(wrapped) => Cow::Borrowed(&wrapped.arguments),
-            Inside::Guarded(guarded) => Cow::Borrowed(guarded.arguments()),
+    pub fn form(&self) -> &Form {
+        &self.form
+    }
+
+    #[inline]
+    pub fn terms(&self) -> Option<&Terms> {
+        static DECLARED: Terms = Terms::new(Keys::Declared);
+        static OPEN: Terms = Terms::new(Keys::Open);
+        match &self.form {
+            Form::Declared => Some(&DECLARED),
+            Form::Open => Some(&OPEN),
+            Form::Conditional(terms) => Some(terms),
+            Form::Bare | Form::Legacy(_) => None,
         }
     }
 
-    /// Why the wrapper cannot be decoded. Such a record aborts.
-    pub(crate) fn error(&self) -> Option<&DecodeError> {
-        match &self.inside {
-            Inside::Malformed(error) => Some(error),
+    /// The terms, unless they are the usual ones, which have no stages, scope, job or earlier attempt.
+    #[inline]
+    pub fn conditions(&self) -> Option<&Terms> {
+        match &self.form {
+            Form::Conditional(terms) => Some(terms),
             _ => None,
         }
     }
 
     #[inline]
-    pub fn wrapped(&self) -> Option<Cow<'_, Wrapped>> {
-        let Inside::Short(plain) = &self.inside else {
-            return self.long().map(Cow::Borrowed);
-        };
-        let keys = if plain.is_open { Keys::Open } else { Keys::Declared };
-        let arguments = Value::new(plain.arguments);
-        Some(Cow::Owned(Wrapped::new(self.thunk.clone(), arguments, keys)))
+    pub fn is_bare(&self) -> bool {
+        matches!(self.form, Form::Bare)
     }
 
-    /// Whether it is in a short wrapper.
     #[inline]
-    pub(crate) fn is_short(&self) -> bool {
-        matches!(self.inside, Inside::Short(_))
+    pub fn is_skipped(&self) -> bool {
+        self.is_bare() && self.thunk.name == SKIPPED
     }
 
-    /// The wrapper, unless it is a short one, which has no stages, scope, job or earlier attempt.
-    pub fn long(&self) -> Option<&Wrapped> {
-        match &self.inside {
-            Inside::Long(wrapped) => Some(wrapped),
-            _ => None,
-        }
+    /// Whether it makes a build the active one.
+    #[inline]
+    pub fn is_switch(&self) -> bool {
+        self.is_bare() && is_switch(&self.thunk)
     }
 
-    pub(crate) fn guarded(&self) -> Option<&Guarded> {
-        match &self.inside {
-            Inside::Guarded(guarded) => Some(guarded),
-            _ => None,
-        }
+    /// Whether it declares, builds or migrates tables.
+    #[inline]
+    pub fn is_maintenance(&self) -> bool {
+        self.is_switch() || self.thunk.name.starts_with(MAINTENANCE_PREFIX)
     }
 
     /// Whether this is an open transaction, whose footprint does not say what it may write.
+    #[inline]
     pub fn is_open(&self) -> bool {
-        match &self.inside {
-            Inside::Short(plain) => plain.is_open,
-            Inside::Long(wrapped) => wrapped.keys.are_open(),
-            _ => false,
-        }
+        self.terms().is_some_and(|terms| terms.keys.are_open())
     }
 
-    /// Whether it is in a wrapper that yields to reservations.
+    /// Whether its terms make it yield to reservations.
+    #[inline]
     pub fn yields(&self) -> bool {
-        self.is_open() || self.long().is_some_and(Wrapped::yields)
+        self.terms().is_some_and(Terms::yields)
+    }
+
+    /// Whether stages came before the thunk.
+    #[inline]
+    pub fn is_staged(&self) -> bool {
+        match &self.form {
+            Form::Conditional(terms) => terms.is_staged(),
+            Form::Legacy(call) => call.is_guarded(),
+            Form::Bare | Form::Declared | Form::Open => false,
+        }
     }
 
     /// The holder of the reservation that ends when this commits.
     #[inline]
     pub fn holder(&self) -> Option<TransactionId> {
-        self.long().map_or_else(|| self.guarded()?.holder(), |one| one.holder)
+        match &self.form {
+            Form::Conditional(terms) => terms.holder,
+            Form::Legacy(call) => call.guarded().ok()?.holder(),
+            Form::Bare | Form::Declared | Form::Open => None,
+        }
     }
 
     /// `None` for a first attempt.
-    pub(crate) fn retry(&self) -> Option<Retry> {
-        self.long()?.retry
+    #[inline]
+    pub fn retry(&self) -> Option<Retry> {
+        self.conditions()?.retry
     }
 
     /// The run of a job that this is.
+    #[inline]
     pub fn run(&self) -> Option<Run> {
-        self.long()?.keys.run()
-    }
-
-    pub(crate) fn rules(&self) -> Rules {
-        match self.kind {
-            Kind::Wrapped => Wrapped::rules(self.encoded),
-            Kind::Switch => Rules::of_switch(self.outer.version),
-            Kind::Bare | Kind::Guarded | Kind::Skipped => Rules::Bare,
-        }
+        self.conditions()?.keys.run()
     }
 
     /// Whether it runs code of the program, which may differ among its builds.
@@ -204,43 +177,29 @@ impl<'a> Submitted<'a> {
         !self.thunk.name.starts_with(RESERVED_PREFIX) || wraps_program(&self.thunk)
     }
 
-    /// Whether it is a wrapped call of the program's, with only the keys that its thunk declares.
+    /// Whether it is a call of the program's, with only the keys that its thunk declares.
+    #[inline]
     pub fn is_declared_by_program(&self) -> bool {
-        self.kind == Kind::Wrapped
-            && !self.is_open()
-            && self.long().is_none_or(|one| one.keys == super::Keys::Declared)
-            && !self.thunk.name.starts_with(RESERVED_PREFIX)
+        let is_declared = self.terms().is_some_and(|terms| matches!(terms.keys, Keys::Declared));
+        is_declared && !self.thunk.name.starts_with(RESERVED_PREFIX)
     }
 
-    /// See [`required`](super::required).
-    pub(crate) fn required(&self) -> impl Iterator<Item = ThunkId> + use<> {
-        let inner = (self.thunk != *self.outer).then(|| self.thunk.clone());
-        std::iter::once(self.outer.clone()).chain(inner)
+    /// The size of its arguments and terms. The guards of stages can be as large as any arguments.
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        self.arguments.len() + self.conditions().map_or(0, encoded_len)
     }
 
-    /// See [`content_of`].
+    /// The hash by which a repetition under the same id is recognised.
     pub fn content(&self) -> Content {
-        match (self.kind, &self.inside) {
-            (Kind::Skipped, _) => Content::UNKNOWN,
-            (_, Inside::Short(plain)) => plain.content(),
-            (_, Inside::Long(wrapped)) if !wrapped.is_staged() => Content::of(&wrapped.thunk, &wrapped.arguments),
-            // Runs of stages may end in different thunks.
-            (_, Inside::Long(_)) | (Kind::Guarded, _) => Content::of(self.outer, &Value::default()),
-            _ => Content::of(self.outer, self.encoded),
+        match &self.form {
+            Form::Legacy(call) => call.content(),
+            // Each run of the stages may end in another thunk, and the first one that takes effect
+            // counts for all of them.
+            Form::Conditional(terms) if terms.is_staged() => legacy::content_of_stages(),
+            // The skip has replaced the call, so any repetition may be the same.
+            Form::Bare if self.is_skipped() => Content::UNKNOWN,
+            _ => Content::of(&self.thunk, &self.arguments),
         }
     }
-}
-
-/// The thunk that a record is about, with its arguments: the one inside a wrapper, or else the
-/// record's own. Errors, traces and accounts name this one.
-pub fn unwrapped(thunk: &ThunkId, arguments: &Value) -> (ThunkId, Value) {
-    let call = Submitted::parse(thunk, arguments);
-    (call.thunk.clone(), call.arguments().into_owned())
-}
-
-/// The content of a transaction, to recognise it under its id. All last stages of a staged
-/// transaction have the same content under one id, whatever their runs have seen: the first one
-/// that takes effect counts for all. The content of a skipped transaction is no longer known.
-pub fn content_of(thunk: &ThunkId, arguments: &Value) -> Content {
-    Submitted::parse(thunk, arguments).content()
 }

@@ -142,11 +142,12 @@ impl Active {
     }
 }
 
-/// The thunk of a switch. No registry lists it, so no client can submit it.
+/// The thunk of a switch. No registry lists it, so no client can submit it. Its earlier versions
+/// stand for earlier rules of evaluation.
 pub fn switch() -> ThunkId {
     ThunkId {
         name: SWITCH.into(),
-        version: 1,
+        version: 3,
     }
 }
 

@@ -572,7 +572,7 @@ impl<'a> Evaluation<'a> {
     fn write(&mut self, key: &Key, value: Option<Value>) -> Result<(), Abort> {
         self.check(Touch::Writes(key))?;
         let deletes_failure = || value.is_none() && self.rules >= Rules::Level5 && super::job::failures().contains(key);
-        if protected::is_protected(key) && self.rules >= Rules::Stamped && !self.is_privileged && !deletes_failure() {
+        if protected::is_protected(key) && self.rules >= Rules::Level4 && !self.is_privileged && !deletes_failure() {
             return Err(self.fail(Abort::Refused(protected::protection(&self.thunk, key))));
         }
         self.write_unchecked(key, value)

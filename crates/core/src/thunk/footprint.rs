@@ -115,6 +115,13 @@ impl Footprint {
         keys.find(|key| key.is_system())
     }
 
+    /// The single keys that it reads or writes, each once.
+    #[doc(hidden)]
+    pub fn named(&self) -> impl Iterator<Item = &Key> + Clone {
+        let read = self.reads.iter().filter(|key| !self.may_write(key));
+        read.chain(&self.writes)
+    }
+
     /// How many keys and ranges are declared.
     #[inline]
     pub fn len(&self) -> usize {

@@ -19,7 +19,7 @@ use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, Versioned};
 
 /// What the stages saw at one snapshot.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode, Serialize, Deserialize)]
 pub struct Guards {
     at: Hlc,
     /// The keys, ascending, each with whether it had a value.

@@ -1,13 +1,15 @@
 //! One evaluation of a thunk, apart from the record that it came in.
 
+use super::Keys;
 use super::job::Run;
 use crate::id::TransactionId;
 use crate::key::Value;
-use crate::record::{Header, Rules};
+use crate::record::Rules;
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::ThunkId;
+use crate::transaction::{ThunkId, Transaction};
 
 /// One evaluation of a thunk, whatever record it came in.
+#[derive(Clone, Copy)]
 pub(super) struct Invocation<'a> {
     pub(super) id: TransactionId,
     pub(super) thunk: &'a ThunkId,
@@ -22,26 +24,39 @@ pub(super) struct Invocation<'a> {
     pub(super) next_batch: Option<Hlc>,
     /// Whether its record names a build.
     pub(super) is_marked: bool,
-    /// See [`Header::tentative`].
+    /// Whether the result may be thrown away, so that this does not count as a call of the thunk.
     pub(super) is_tentative: bool,
 }
 
 impl<'a> Invocation<'a> {
-    /// The evaluation of the submitted thunk, which has these `arguments`.
+    /// The evaluation of a record's thunk.
     #[inline]
-    pub(super) fn of(header: &'a Header<'_>, arguments: &'a Value, now: Timestamp) -> Self {
-        let call = &header.call;
+    pub(super) fn of(transaction: &'a Transaction, now: Timestamp) -> Self {
+        let call = &transaction.call;
+        let next_batch = match call.conditions().map(|terms| &terms.keys) {
+            Some(Keys::Batch(_, due)) => Some(*due),
+            _ => None,
+        };
         Self {
-            id: call.retry().map_or(header.transaction.id, |retry| retry.id),
+            id: call.retry().map_or(transaction.id, |retry| retry.id),
             thunk: &call.thunk,
-            arguments,
+            arguments: &call.arguments,
             now,
-            rules: call.rules(),
+            rules: transaction.header.rules,
             cost: 0,
             run: call.run(),
-            next_batch: None,
-            is_marked: header.build().is_some(),
-            is_tentative: header.is_tentative,
+            next_batch,
+            is_marked: transaction.header.build.is_some(),
+            is_tentative: false,
+        }
+    }
+
+    /// The same for a result that may be thrown away.
+    #[inline]
+    pub(super) fn tentative(transaction: &'a Transaction, now: Timestamp) -> Self {
+        Self {
+            is_tentative: true,
+            ..Self::of(transaction, now)
         }
     }
 }

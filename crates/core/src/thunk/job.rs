@@ -255,7 +255,7 @@ impl Failure {
 }
 
 /// One run of a job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode, Serialize, Deserialize)]
 pub struct Run {
     pub due: Hlc,
     pub id: JobId,

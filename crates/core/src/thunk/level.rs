@@ -15,6 +15,7 @@ use super::{Evaluation, Thunk};
 use crate::encoding::{Decode, Encode};
 use crate::id::{GenesisId, TransactionId};
 use crate::key::{Key, SYSTEM_PREFIX, Value};
+use crate::record::Submitted;
 use crate::transaction::{Abort, Footprint, ThunkId, Transaction};
 
 /// The level of a cluster or of a release. Nodes can serve together if they support the cluster's.
@@ -110,12 +111,8 @@ impl Level {
 
     /// The transaction that raises a cluster to this level.
     pub fn raising(self, id: TransactionId) -> Transaction {
-        Transaction {
-            id,
-            thunk: self.thunk(),
-            arguments: Value::default(),
-            footprint: Footprint::new().write(self.key()),
-        }
+        let call = Submitted::bare(self.thunk(), Value::default());
+        Transaction::new(id, call, Footprint::new().write(self.key()))
     }
 }
 

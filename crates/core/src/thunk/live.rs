@@ -21,8 +21,8 @@ pub(super) struct Live<'a> {
 /// Whether a record takes a value for expired. At level 3, a raw value may pass for a row.
 pub(super) fn is_hidden(rules: Rules, key: &Key, value: &Value, now: Hlc) -> bool {
     match rules {
-        Rules::Wrapped => has_expired(value, now),
-        Rules::Bare | Rules::Stamped | Rules::Level5 | Rules::Level6 => is_expired_row(key, value, now),
+        Rules::Level3 => has_expired(value, now),
+        Rules::Bare | Rules::Level4 | Rules::Level5 | Rules::Level6 => is_expired_row(key, value, now),
     }
 }
 

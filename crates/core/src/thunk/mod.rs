@@ -7,7 +7,6 @@ pub mod action_tally;
 pub mod arrow;
 pub mod build;
 mod builtin;
-pub mod called;
 pub mod coldness;
 mod cost;
 pub mod details;
@@ -50,8 +49,7 @@ pub use cost::Effects;
 pub use evaluation::{Evaluation, other_type};
 
 pub use crate::key::Direction;
-pub use crate::record::{Keys, Retry, Skipped, Stages, required};
-pub use crate::record::{Wrapped, is_submitted_by_nodes, unwrapped};
+pub use crate::record::{Keys, Retry, Stages, Submitted, Terms};
 pub use builtin::Refuse;
 pub use builtin::administer;
 pub(crate) use builtin::administer::needs_stamp;

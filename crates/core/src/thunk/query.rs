@@ -19,7 +19,7 @@ use crate::codec::EncodeError;
 use crate::id::TransactionId;
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::RECORD_BYTES_MAX;
-use crate::record::Rules;
+use crate::record::{Rules, Submitted};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction, Versioned};
 
@@ -232,12 +232,8 @@ impl View for Recorded<'_> {
 
 /// The dry run that calls a query function.
 pub fn query_call(thunk: ThunkId, arguments: Value) -> Transaction {
-    Transaction {
-        id: TransactionId::from_u128(0),
-        thunk,
-        arguments,
-        footprint: Footprint::new(),
-    }
+    let call = Submitted::bare(thunk, arguments);
+    Transaction::new(TransactionId::from_u128(0), call, Footprint::new())
 }
 
 /// The encoded arguments of a query function, which any build reads.

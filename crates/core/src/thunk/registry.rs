@@ -9,7 +9,7 @@ mod meters;
 mod queries;
 mod switch;
 mod tables;
-mod wrapped;
+mod terms;
 
 pub(crate) use destination::Destination;
 pub use list::ThunkList;
@@ -32,14 +32,15 @@ use super::live::Live;
 use super::meter::{Clock, Meter};
 use super::twice;
 use super::unwind::catch;
-use super::{Evaluation, Level, Order, Refuse, Reserve, Resolve, Thunk, View, Wrapped, register_builtins};
+use super::{Evaluation, Level, Order, Refuse, Reserve, Resolve, Thunk, View, register_builtins};
 use crate::codec::{self, DecodeError, Dialect};
 use crate::feed::Advance;
 use crate::key::{Key, Value};
 use crate::limits::{THUNK_NAME_BYTES_MAX, THUNKS_MAX};
-use crate::record::{Declaration, Header, Kind, Rules, Submitted};
+use crate::record::legacy::{self, Declaration};
+use crate::record::{Form, Rules, Submitted};
 use crate::time::Timestamp;
-use crate::transaction::{Abort, Footprint, Outcome, ThunkId, ThunkName, Transaction, hash_of_name};
+use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction, hash_of_name};
 
 use code::{Code, CodeOf, Types};
 use meters::Function;
@@ -310,46 +311,19 @@ impl Registry {
         self.thunks.keys()
     }
 
-    /// Whether `thunk` can be evaluated.
+    /// Whether `thunk` is registered.
     pub fn contains(&self, thunk: &ThunkId) -> bool {
-        self.thunks.contains_key(thunk) || matches!(Kind::of(thunk), Kind::Skipped | Kind::Switch)
+        self.thunks.contains_key(thunk)
     }
 
     /// The footprint of `thunk` with these arguments, [in order](Footprint::in_order).
     ///
     /// # Errors
     ///
-    /// The thunk is not registered, the arguments are not its own, the footprint names a key of the
-    /// system, or the thunk cannot be guarded. A panic of the thunk's code is caught, and is an
-    /// error too.
-    pub fn footprint(&self, thunk: &ThunkId, arguments: &Value) -> Result<Footprint, FootprintError> {
-        let kind = Kind::of(thunk);
-        if kind == Kind::Guarded || kind == Kind::Wrapped {
-            let call = Submitted::parse(thunk, arguments);
-            if call.is_short() && codec::takes_shortcuts() && !call.thunk.name.starts_with(RESERVED_PREFIX) {
-                // The usual call, for which the wrapper adds nothing.
-                let declared = self.checked_footprint(&call.thunk, &call.arguments())?;
-                return Ok(if call.is_open() {
-                    Footprint::of_all_keys()
-                } else {
-                    declared
-                });
-            }
-            return match (call.wrapped(), call.guarded()) {
-                (Some(wrapped), _) => wrapped.footprint(self),
-                (_, Some(guarded)) => guarded.whole_footprint(self),
-                (None, None) => Err(FootprintError::Arguments {
-                    thunk: thunk.clone(),
-                    error: call.error().expect("a wrapper is parsed or malformed").clone(),
-                }),
-            };
-        }
-        self.checked_footprint(thunk, arguments)
-    }
-
-    /// The footprint of a thunk that is no wrapper.
+    /// The thunk is not registered, the arguments are not its own, or the footprint names a key of
+    /// the system. A panic of the thunk's code is caught, and is an error too.
     #[inline]
-    fn checked_footprint(&self, thunk: &ThunkId, arguments: &Value) -> Result<Footprint, FootprintError> {
+    pub fn footprint(&self, thunk: &ThunkId, arguments: &Value) -> Result<Footprint, FootprintError> {
         let footprint = self.own_footprint(thunk, arguments)?;
         match footprint.system_key() {
             Some(key) if !declares_system_keys(thunk) => Err(FootprintError::System {
@@ -360,30 +334,27 @@ impl Registry {
         }
     }
 
-    /// The footprint of a thunk inside a wrapper, with the keys that were `discovered` for it.
-    pub(super) fn footprint_within_wrapper(
+    /// The footprint of a thunk that is submitted on terms, with the keys that were `discovered`
+    /// for it.
+    #[inline]
+    pub(super) fn footprint_on_terms(
         &self,
         thunk: &ThunkId,
         arguments: &Value,
-        discovered: &Footprint,
+        discovered: Option<&Footprint>,
     ) -> Result<Footprint, FootprintError> {
-        let is_own = || {
-            let is_wrapper = Kind::of(thunk).is_wrapper();
-            is_wrapper || Resolve::is(thunk) || declares_system_keys(thunk)
-        };
-        if thunk.name.starts_with(RESERVED_PREFIX) && is_own() {
+        let must_be_bare = || legacy::is_wrapper(thunk) || Resolve::is(thunk) || declares_system_keys(thunk);
+        if thunk.name.starts_with(RESERVED_PREFIX) && must_be_bare() {
             return Err(FootprintError::NotGuardable { thunk: thunk.clone() });
         }
+        let Some(discovered) = discovered else {
+            return self.footprint(thunk, arguments);
+        };
         if let Some(key) = discovered.system_key().cloned() {
             let thunk = thunk.clone();
             return Err(FootprintError::System { thunk, key });
         }
-        let own = self.footprint(thunk, arguments)?;
-        Ok(if discovered.is_empty() {
-            own
-        } else {
-            own.and(discovered)
-        })
+        Ok(self.footprint(thunk, arguments)?.and(discovered))
     }
 
     #[inline]
@@ -400,32 +371,48 @@ impl Registry {
         }
     }
 
-    fn evaluate_record(&self, header: &Header<'_>, now: Timestamp, view: &dyn View) -> Result<Effects, UnknownThunk> {
-        let Header { transaction, call, .. } = header;
-        match call.kind {
-            Kind::Switch => return Ok(self.switch(header, now, view)),
-            Kind::Skipped => return Ok(Effects::aborted(Abort::Skipped, 0)),
-            Kind::Bare | Kind::Wrapped | Kind::Guarded => {}
+    fn evaluate_record(
+        &self,
+        transaction: &Transaction,
+        invocation: &Invocation<'_>,
+        view: &dyn View,
+    ) -> Result<Effects, UnknownThunk> {
+        let mut effects = self.evaluate_call(transaction, invocation, view)?;
+        view.conclude(&mut effects.outcome, &mut effects.writes);
+        Ok(effects)
+    }
+
+    #[inline]
+    fn evaluate_call(
+        &self,
+        transaction: &Transaction,
+        invocation: &Invocation<'_>,
+        stored: &dyn View,
+    ) -> Result<Effects, UnknownThunk> {
+        let call = &transaction.call;
+        if call.is_switch() {
+            return Ok(self.switch(invocation, stored));
         }
-        let rules = call.rules();
+        if call.is_skipped() {
+            return Ok(Effects::aborted(Abort::Skipped, 0));
+        }
+        let rules = invocation.rules;
         // The program's footprint function may run too, before the thunk.
         let _unrevised = (rules < Rules::Level5).then(codec::unrevised);
         let view = &Live {
-            stored: view,
-            now: now.hlc,
+            stored,
+            now: invocation.now.hlc,
             rules,
         };
-        if call.is_short() && codec::takes_shortcuts() {
-            Wrapped::evaluate_short(self, header, now, view)
-        } else if let Some(wrapped) = call.wrapped() {
-            wrapped.evaluate_in(self, header, now, view)
-        } else if let Some(guarded) = call.guarded() {
-            guarded.evaluate_in(self, header, now, view)
-        } else if let Some(error) = call.error() {
-            Ok(Effects::aborted(Abort::Malformed(format!("arguments: {error}")), 0))
-        } else {
-            let invocation = Invocation::of(header, &transaction.arguments, now);
-            self.invoke(&invocation, &Access::Declared(&transaction.footprint), view)
+        if let Some(terms) = call.terms().filter(|terms| terms.yields()) {
+            return terms.evaluate(self, &transaction.footprint, invocation, view);
+        }
+        let Form::Legacy(unconverted) = call.form() else {
+            return self.invoke(invocation, &Access::Declared(&transaction.footprint), view);
+        };
+        match unconverted.guarded() {
+            Ok(guarded) => guarded.evaluate_in(self, invocation, view),
+            Err(error) => Ok(Effects::aborted(Abort::Malformed(format!("arguments: {error}")), 0)),
         }
     }
 
@@ -440,7 +427,7 @@ impl Registry {
         self.find(thunk)?.body_hash()
     }
 
-    /// Evaluates a thunk that is no wrapper.
+    /// Runs the code of a thunk.
     pub(super) fn invoke(
         &self,
         invocation: &Invocation<'_>,
@@ -491,12 +478,7 @@ impl Registry {
 
     #[inline]
     fn find(&self, thunk: &ThunkId) -> Option<&Function> {
-        self.find_named(thunk.borrowed())
-    }
-
-    #[inline]
-    fn find_named(&self, thunk: ThunkName<'_>) -> Option<&Function> {
-        let (entries, hash) = (self.thunks.raw_entry_v1(), hash_of_name(thunk.name));
+        let (entries, hash) = (self.thunks.raw_entry_v1(), hash_of_name(thunk.name.as_bytes()));
         Some(entries.from_hash(hash, move |known| thunk.is(known))?.1)
     }
 
@@ -527,7 +509,55 @@ impl Registry {
         now: Timestamp,
         view: &dyn View,
     ) -> Result<Effects, UnknownThunk> {
-        self.evaluate_parsed(&Header::of(transaction), now, view)
+        self.evaluate_record(transaction, &Invocation::of(transaction, now), view)
+    }
+
+    /// The same for a result that may be thrown away, which does not count as a call of the thunk.
+    pub fn evaluate_tentatively(
+        &self,
+        transaction: &Transaction,
+        now: Timestamp,
+        view: &dyn View,
+    ) -> Result<Effects, UnknownThunk> {
+        self.evaluate_record(transaction, &Invocation::tentative(transaction, now), view)
+    }
+
+    /// Whether a record of this call can be evaluated.
+    #[inline]
+    pub fn can_evaluate(&self, call: &Submitted) -> bool {
+        self.find(&call.thunk).is_some() || call.is_skipped() || call.is_switch()
+    }
+
+    /// The footprint of a record of `call`: what its thunk may touch, what its stages have read,
+    /// and the reservations to which it yields.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`footprint`](Self::footprint), or the thunk cannot be submitted on these terms.
+    #[inline]
+    pub fn footprint_of(&self, call: &Submitted) -> Result<Footprint, FootprintError> {
+        let thunk = || call.thunk.clone();
+        let footprint = match (call.terms(), call.form()) {
+            (Some(terms), _) => terms.footprint(self, call)?,
+            (None, Form::Legacy(unconverted)) => match unconverted.guarded() {
+                Ok(guarded) => guarded.whole_footprint(self)?,
+                Err(error) => return Err(FootprintError::Arguments { thunk: thunk(), error }),
+            },
+            // The log could not tell its arguments from a call within them.
+            (None, _) if legacy::is_wrapper(&call.thunk) => {
+                let (thunk, versions) = (thunk(), Vec::new());
+                return Err(UnknownThunk { thunk, versions }.into());
+            }
+            (None, _) => self.footprint(&call.thunk, &call.arguments)?,
+        };
+        // Guards may name any key, but a record in the legacy encoding would take these for parts of
+        // its header.
+        if call.is_staged()
+            && let Some(key) = footprint.reads.iter().find(|key| legacy::is_mark(key)).cloned()
+        {
+            return Err(FootprintError::System { thunk: thunk(), key });
+        }
+        Ok(footprint)
     }
 
     /// Evaluates `transaction` to learn what its effects would be. If its thunk
@@ -543,22 +573,20 @@ impl Registry {
         now: Timestamp,
         view: &dyn View,
     ) -> Result<(Effects, Footprint), UnknownThunk> {
-        if let Some(queried) = self.run_query(transaction, (now.hlc, view)) {
+        if let Some(queried) = self.run_query(&transaction.call, (now.hlc, view)) {
             return Ok(queried.into_effects());
         }
-        let (header, footprint) = (&Header::tentative(transaction), &transaction.footprint);
-        match header.call.kind {
-            Kind::Switch => return Ok(self.declare_all((header, now), Access::Noted(Footprint::new()), view)),
-            Kind::Bare => {}
-            Kind::Wrapped if !header.call.yields() && header.call.error().is_none() => {}
-            Kind::Wrapped | Kind::Guarded | Kind::Skipped => {
-                return Ok((self.evaluate_parsed(header, now, view)?, Footprint::new()));
-            }
+        let (call, footprint) = (&transaction.call, &transaction.footprint);
+        let invocation = Invocation::tentative(transaction, now);
+        if call.is_switch() {
+            return Ok(self.declare_all(&invocation, Access::Noted(Footprint::new()), view));
         }
-        let arguments = header.call.arguments();
+        if call.yields() || call.is_skipped() || matches!(call.form(), Form::Legacy(_)) {
+            return Ok((self.evaluate_record(transaction, &invocation, view)?, Footprint::new()));
+        }
         let invocation = Invocation {
             is_marked: self.build.is_some(),
-            ..Invocation::of(header, &arguments, now)
+            ..invocation
         };
         let (thunk, view) = (
             invocation.thunk,
@@ -590,18 +618,7 @@ impl Registry {
         self
     }
 
-    pub fn evaluate_parsed(
-        &self,
-        header: &Header<'_>,
-        now: Timestamp,
-        view: &dyn View,
-    ) -> Result<Effects, UnknownThunk> {
-        let mut effects = self.evaluate_record(header, now, view)?;
-        view.conclude(&mut effects.outcome, &mut effects.writes);
-        Ok(effects)
-    }
-
-    /// The same; `None` for a thunk that is not registered.
+    /// Like [`finds_keys`](Self::finds_keys), but `None` for a thunk that is not registered.
     pub fn finds_keys_if_known(&self, thunk: &ThunkId) -> Option<bool> {
         self.find(thunk).map(|code| code.finds_keys())
     }
@@ -659,7 +676,7 @@ fn run_once(
     run: &dyn Fn(&mut Evaluation<'_>) -> Result<Value, Abort>,
 ) -> (Effects, Footprint) {
     let _dialect = (invocation.rules == Rules::Bare).then(|| Dialect::AnyNan.enter());
-    let _inexact = (invocation.rules < Rules::Stamped).then(codec::inexactly);
+    let _inexact = (invocation.rules < Rules::Level4).then(codec::inexactly);
     let _unrevised = (invocation.rules < Rules::Level5).then(codec::unrevised);
     let mut evaluation = Evaluation::of(invocation, access, Metered::new(view, invocation.cost));
     let evaluate = || {

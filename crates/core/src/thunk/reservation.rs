@@ -21,10 +21,10 @@ use serde::{Deserialize, Serialize};
 use super::cost::Metered;
 use super::{Evaluation, Thunk};
 use crate::codec;
+use crate::groups::keys::{reservations_of, reserving_group};
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Key, KeyRange, RESERVATIONS, Value};
 use crate::limits::{RESERVATION_BYTES_MAX, RESERVATION_MAX, RESERVATIONS_MAX};
-use crate::record::marks::Mark;
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint};
 
@@ -90,7 +90,7 @@ impl Thunk for Reserve {
             keys: self
                 .keys
                 .iter()
-                .filter(|key| group_named(key).is_none())
+                .filter(|key| reserving_group(key).is_none())
                 .cloned()
                 .collect(),
             ranges: self.ranges.clone(),
@@ -109,22 +109,14 @@ impl Thunk for Reserve {
     }
 }
 
-/// With groups, each keeps the reservations of its own keys. Marks among the keys of a [`Reserve`]
-/// say which groups it is for.
-fn group_named(key: &Key) -> Option<GroupId> {
-    match Mark::of(key)? {
-        Mark::Reservations(group) => Some(group),
-        _ => None,
-    }
-}
-
 impl Reserve {
-    /// The keys of the lists that it changes.
+    /// The keys of the lists that it changes. With groups, each keeps the reservations of its own
+    /// keys, and the keys of a [`Reserve`] include those of the lists that it is for.
     fn lists(&self) -> BTreeSet<Key> {
         let mut lists: BTreeSet<_> = self
             .keys
             .iter()
-            .filter_map(group_named)
+            .filter_map(reserving_group)
             .map(Reservations::key_in)
             .collect();
         if lists.is_empty() {
@@ -135,13 +127,13 @@ impl Reserve {
 
     /// Whether it only ends a reservation.
     pub fn is_release(&self) -> bool {
-        self.ranges.is_empty() && self.keys.iter().all(|key| group_named(key).is_some())
+        self.ranges.is_empty() && self.keys.iter().all(|key| reserving_group(key).is_some())
     }
 
     /// What ends this reservation.
     #[must_use]
     pub fn release(mut self) -> Self {
-        self.keys.retain(|key| group_named(key).is_some());
+        self.keys.retain(|key| reserving_group(key).is_some());
         (self.ranges, self.lasts_ms) = (Vec::new(), 0);
         self
     }
@@ -157,18 +149,13 @@ impl Reservations {
     pub fn key_in(group: GroupId) -> Key {
         match group {
             GroupId::FIRST => Self::key(),
-            _ => Mark::Reservations(group).key(),
+            _ => reservations_of(group),
         }
     }
 
     /// Whether reservations are stored under `key`.
     pub fn is_under(key: &Key) -> bool {
-        key.as_bytes() == RESERVATIONS || group_named(key).is_some()
-    }
-
-    /// Whether any client may name this key of the system, since it holds no rows.
-    pub fn is_open_to_all(key: &Key) -> bool {
-        Self::is_under(key) || Mark::of(key).is_some()
+        key.as_bytes() == RESERVATIONS || reserving_group(key).is_some()
     }
 
     /// The reservations of several groups.

@@ -22,7 +22,7 @@ use plimsoll_core::id::TransactionId;
 use plimsoll_core::key::{Key, Value};
 use plimsoll_core::limits::{FOOTPRINT_KEYS_MAX, KEY_BYTES_MAX, RECORD_BYTES_MAX};
 use plimsoll_core::thunk::{
-    FootprintError, Keys, RESERVED_PREFIX, Registry, Resolution, Resolve, Thunk, Wrapped, catch, unwrapped,
+    FootprintError, Keys, RESERVED_PREFIX, Registry, Resolution, Resolve, Submitted, Thunk, catch,
 };
 use plimsoll_core::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction};
 
@@ -75,7 +75,7 @@ pub enum NotSubmitted {
     },
 }
 
-/// Makes a transaction from what a client sent: finds the thunk, computes the footprint, and checks
+/// Makes a transaction of a call without terms: finds the thunk, computes the footprint, and checks
 /// the bounds.
 ///
 /// # Errors
@@ -88,23 +88,22 @@ pub fn admit(
     thunk: ThunkId,
     arguments: Value,
 ) -> Result<Transaction, NotSubmitted> {
-    admit_with(id, (thunk, arguments), |thunk, arguments| {
-        registry.footprint(thunk, arguments)
-    })
+    admit_submitted(registry, id, Submitted::bare(thunk, arguments))
 }
 
-fn admit_with(
-    id: TransactionId,
-    (thunk, arguments): (ThunkId, Value),
-    footprint: impl FnOnce(&ThunkId, &Value) -> Result<Footprint, FootprintError>,
-) -> Result<Transaction, NotSubmitted> {
-    let submitted = || unwrapped(&thunk, &arguments).0;
-    let bytes = arguments.as_bytes().len();
+/// The same for a call on any terms.
+///
+/// # Errors
+///
+/// The same as for [`admit`]. The terms count towards the size of the record.
+pub fn admit_submitted(registry: &Registry, id: TransactionId, call: Submitted) -> Result<Transaction, NotSubmitted> {
+    let submitted = || call.thunk.clone();
+    let bytes = call.bytes();
     if bytes > RECORD_BYTES_MAX {
         let thunk = submitted();
         return Err(NotSubmitted::RecordTooLarge { thunk, bytes });
     }
-    let footprint = footprint(&thunk, &arguments)?;
+    let footprint = registry.footprint_of(&call)?;
     let count = footprint.len();
     if count > FOOTPRINT_KEYS_MAX {
         let thunk = submitted();
@@ -116,48 +115,44 @@ fn admit_with(
         let thunk = submitted();
         return Err(NotSubmitted::KeyTooLong { thunk, bytes, begins });
     }
-    let transaction = Transaction {
-        id,
-        thunk,
-        arguments,
-        footprint,
-    };
+    let transaction = Transaction::new(id, call, footprint);
     // No part adds more than two keys and their lengths, so most records need not be measured.
-    if bytes + transaction.thunk.name.len() + (count + 1) * 3 * KEY_BYTES_MAX <= RECORD_BYTES_MAX {
+    if bytes + (count + 1) * 3 * KEY_BYTES_MAX <= RECORD_BYTES_MAX {
         return Ok(transaction);
     }
     let bytes = codec::encoded_len(&transaction);
     if bytes > RECORD_BYTES_MAX {
         return Err(NotSubmitted::RecordTooLarge {
-            thunk: transaction.submitted_thunk(),
+            thunk: transaction.call.thunk.clone(),
             bytes,
         });
     }
     Ok(transaction)
 }
 
-/// What a handle submits for a thunk without stages: a record in the [wrapper](Wrapped), unless
-/// that would change nothing.
+/// What a handle submits for a thunk without stages.
 ///
 /// # Errors
 ///
-/// The same as for [`admit`]. The wrapper counts towards the size of the record.
+/// The same as for [`admit`].
 pub fn admit_call(
     registry: &Registry,
     id: TransactionId,
     thunk: &ThunkId,
     arguments: &Value,
 ) -> Result<Transaction, NotSubmitted> {
-    match registry.finds_keys(thunk) {
-        false => wrap(registry, id, (thunk, arguments), Keys::Declared),
-        true => wrap(registry, id, (thunk, arguments), Keys::Open),
-    }
+    let keys = if registry.finds_keys(thunk) {
+        Keys::Open
+    } else {
+        Keys::Declared
+    };
+    admit_submitted(registry, id, first_attempt(registry, (thunk, arguments), keys))
 }
 
 /// Like [`admit_call`] without the footprint, for a node elsewhere, which computes and checks
 /// that anyway. A call that [`is_plainly_open`] gets its footprint, so any node can take it.
 /// Returns `None` unless it is an ordinary call of the program's.
-pub fn wrap_unchecked(
+pub fn call_unchecked(
     registry: &Registry,
     id: TransactionId,
     (thunk, arguments): (&ThunkId, &Value),
@@ -168,16 +163,13 @@ pub fn wrap_unchecked(
         true => Keys::Open,
         false => Keys::Declared,
     };
-    Some(Transaction {
-        id,
-        thunk: Wrapped::id(),
-        arguments: Wrapped::new(thunk.clone(), arguments.clone(), keys).encode(),
-        footprint: if is_plainly_open {
-            Footprint::of_all_keys()
-        } else {
-            Footprint::new()
-        },
-    })
+    let footprint = if is_plainly_open {
+        Footprint::of_all_keys()
+    } else {
+        Footprint::new()
+    };
+    let call = Submitted::new(thunk.clone(), arguments.clone(), keys);
+    Some(Transaction::new(id, call, footprint))
 }
 
 /// Whether the [arguments] of a thunk pass [`admit_call`] as an open transaction. They were read
@@ -201,27 +193,24 @@ pub fn admit_dry_run(
     thunk: &ThunkId,
     arguments: &Value,
 ) -> Result<Transaction, NotSubmitted> {
-    wrap(registry, id, (thunk, arguments), Keys::Declared)
+    admit_submitted(
+        registry,
+        id,
+        first_attempt(registry, (thunk, arguments), Keys::Declared),
+    )
 }
 
-fn wrap(
-    registry: &Registry,
-    id: TransactionId,
-    (thunk, arguments): (&ThunkId, &Value),
-    keys: Keys,
-) -> Result<Transaction, NotSubmitted> {
+#[inline]
+fn first_attempt(registry: &Registry, (thunk, arguments): (&ThunkId, &Value), keys: Keys) -> Submitted {
     // Built-in thunks with declared keys neither scan nor give typed reasons, so they need the
-    // wrapper's rules only for the rows of tables.
+    // latest rules only for the rows of tables.
     let is_plain = thunk.name.starts_with(RESERVED_PREFIX)
         && !registry.finds_keys(thunk)
         && !codec::holds_annex(arguments.as_bytes());
     if is_plain {
-        return admit(registry, id, thunk.clone(), arguments.clone());
+        return Submitted::bare(thunk.clone(), arguments.clone());
     }
-    let wrapped = Wrapped::new(thunk.clone(), arguments.clone(), keys);
-    admit_with(id, (Wrapped::id(), wrapped.to_value()), |_, _| {
-        wrapped.footprint(registry)
-    })
+    Submitted::new(thunk.clone(), arguments.clone(), keys)
 }
 
 /// The transaction that ends the doubt about `target`. Submit it at any node, like any other
@@ -231,12 +220,9 @@ fn wrap(
 /// If the end of this transaction is itself in doubt, submit the same transaction again.
 pub fn resolve(id: TransactionId, target: TransactionId) -> Transaction {
     let resolve = Resolve { target };
-    Transaction {
-        id,
-        thunk: ThunkId::of::<Resolve>(),
-        arguments: arguments(&resolve).expect("sixteen bytes have an encoding, and a small one"),
-        footprint: resolve.footprint(),
-    }
+    let arguments = arguments(&resolve).expect("sixteen bytes have an encoding, and a small one");
+    let call = Submitted::bare(ThunkId::of::<Resolve>(), arguments);
+    Transaction::new(id, call, resolve.footprint())
 }
 
 /// The end of the transaction that [`resolve`] was about, from the outcome of the resolving

@@ -201,7 +201,7 @@ fn standing_of(node: &Node, root: &Node, (is_full, long): (bool, Option<(Timesta
             long.map_or(standing, |(transaction, at, lasts)| Standing::Evaluating {
                 at,
                 id: transaction.id,
-                thunk: transaction.submitted_thunk(),
+                thunk: transaction.call.thunk.clone(),
                 seconds: lasts.as_secs(),
             })
         }

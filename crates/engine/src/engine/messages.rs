@@ -370,7 +370,7 @@ impl<C> Question<C> {
             Some(client) => Owner::Client(client.name.clone()),
             None => Owner::Program,
         };
-        Some((owner, request.transaction.submitted_thunk()))
+        Some((owner, request.transaction.call.thunk.clone()))
     }
 
     /// The result of a question whose function gets no thread.

@@ -6,7 +6,7 @@ use plimsoll_core::key::{Key, KeyRange, Value};
 use plimsoll_core::query::{Query, Scan};
 use plimsoll_core::thunk::administer::Administer;
 use plimsoll_core::thunk::restore::Erase;
-use plimsoll_core::thunk::{Restoring, Thunk, protected, unwrapped};
+use plimsoll_core::thunk::{Restoring, Thunk, protected};
 use plimsoll_core::transaction::ThunkId;
 
 /// The value of the marker during an import. It only pauses jobs.
@@ -33,11 +33,10 @@ pub enum Marking {
 
 /// `None` for a call that has nothing to do with those marks.
 pub fn marking(thunk: &ThunkId, arguments: &Value) -> Option<Marking> {
-    let (thunk, arguments) = unwrapped(thunk, arguments);
     match &*thunk.name {
         Restoring::NAME => Some(Marking::Unguarded),
         Erase::NAME => Some(Marking::Guarded),
-        Administer::NAME => match decode_value(&arguments).ok()? {
+        Administer::NAME => match decode_value(arguments).ok()? {
             Administer::Fence(_) | Administer::Restore(..) => Some(Marking::Guarded),
             Administer::Load(entries) => entries
                 .iter()

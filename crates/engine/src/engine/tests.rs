@@ -13,6 +13,7 @@ use crate::replica::{DiskState, MemoryState, ReplicaLog, ReplicaState, StateOpti
 use plimsoll_core::id::{ClusterId, Epoch, NodeId, StorageId, TransactionId};
 use plimsoll_core::key::{Key, KeyRange};
 use plimsoll_core::limits::QUERY_PARTS_MAX;
+use plimsoll_core::record::Submitted;
 use plimsoll_core::thunk::{Delete, Get, Put, Registry};
 use plimsoll_core::time::{Hlc, Monotonic, Now, Timestamp, WallTime};
 use plimsoll_core::transaction::{ThunkId, Transaction};
@@ -208,7 +209,10 @@ fn what_evaluation_has_cost_is_charged_to_the_client_and_to_nobody_else() {
     for (caller, key, is_costly) in [(3, "large", true), (4, "small", false)] {
         let (thunk, keys) = (ThunkId::of::<Get>(), vec![Key::from(key)]);
         let arguments = client::arguments(&Get { keys }).unwrap();
-        let (share, intent) = (Arc::default(), Intent::of(&thunk, &arguments));
+        let (share, intent) = (
+            Arc::default(),
+            Intent::of(&Submitted::bare(thunk.clone(), arguments.clone())),
+        );
         let id = TransactionId::from_parts(START_MS + replica.now_ms, [caller as u8; 10]);
         let transaction = client::admit(&replica.registry, id, thunk, arguments).unwrap();
         let enter = |replica: &Replica<_>| replica.gate.enter_as(&share, &intent, replica.now());

@@ -6,7 +6,6 @@ use super::feeds::Written;
 use plimsoll_core::codec::encoded_len;
 use plimsoll_core::id::TransactionId;
 use plimsoll_core::key::{Key, Value};
-use plimsoll_core::record::{Header, content_of};
 use plimsoll_core::thunk::Effects;
 use plimsoll_core::time::Timestamp;
 use plimsoll_core::transaction::{Abort, Content, Outcome, Settlement, Transaction};
@@ -112,7 +111,7 @@ impl Computed {
         (outcome, cancels): (Outcome, Option<TransactionId>),
     ) -> Self {
         Self {
-            first_of: Some(content_of(&transaction.thunk, &transaction.arguments)),
+            first_of: Some(transaction.call.content()),
             cancels,
             ..Self::settled(at, transaction.id, (at, outcome))
         }
@@ -120,17 +119,17 @@ impl Computed {
 
     /// The result of a record that was evaluated, as the first one of its id.
     pub fn evaluated(at: Timestamp, transaction: &Transaction, effects: Effects) -> Self {
-        Self::of_effects(at, &Header::of(transaction), effects)
+        Self::of_effects(at, transaction, effects)
     }
 
-    pub(crate) fn of_effects(at: Timestamp, header: &Header<'_>, effects: Effects) -> Self {
+    pub(crate) fn of_effects(at: Timestamp, transaction: &Transaction, effects: Effects) -> Self {
         let takes_id = !matches!(effects.outcome, Outcome::Aborted(Abort::Void { .. }));
         Self {
             writes: effects.writes,
-            first_of: takes_id.then(|| header.content()),
+            first_of: takes_id.then(|| transaction.content()),
             cost: effects.cost,
-            is_maintenance: header.is_maintenance(),
-            ..Self::settled(at, header.transaction.id, (at, effects.outcome))
+            is_maintenance: transaction.call.is_maintenance(),
+            ..Self::settled(at, transaction.id, (at, effects.outcome))
         }
     }
 }

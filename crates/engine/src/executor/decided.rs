@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 
 use super::computed::Computed;
 use super::serial::SerialExecutor;
-use plimsoll_core::handoff::Voiding;
-use plimsoll_core::record::Header;
+use plimsoll_core::record::Voiding;
 use plimsoll_core::thunk::Effects;
 use plimsoll_core::thunk::build::Build;
 use plimsoll_core::time::{Hlc, Timestamp};
@@ -82,13 +81,13 @@ impl<V: Versions> SerialExecutor<V> {
     pub(crate) fn decide(
         &self,
         at: Timestamp,
-        header: &Header<'_>,
+        transaction: &Transaction,
         known: &impl EarlierResults,
         release: Release,
     ) -> Decision {
-        match self.compute_without_thunk(at, header) {
+        match self.compute_without_thunk(at, transaction) {
             Some(computed) => Decision::Settled(computed),
-            None => self.decide_after_id(at, header, known, release),
+            None => self.decide_after_id(at, transaction, known, release),
         }
     }
 
@@ -98,34 +97,35 @@ impl<V: Versions> SerialExecutor<V> {
     pub(crate) fn decide_after_id(
         &self,
         at: Timestamp,
-        header: &Header<'_>,
+        transaction: &Transaction,
         known: &impl EarlierResults,
         release: Release,
     ) -> Decision {
-        if self.is_void(header) {
+        if self.is_void(transaction) {
             return Decision::Discarded(Effects::void());
         }
-        if let Some(effects) = known.decreed(at, header.transaction) {
+        if let Some(effects) = known.decreed(at, transaction) {
             return Decision::Discarded(effects);
         }
-        let source = match known.journalled(at, header.transaction) {
+        let source = match known.journalled(at, transaction) {
             Some(effects) => Source::Journal(effects),
-            None => match self.registry().unless_own(header.build()) {
+            None => match self.registry().foreign(transaction) {
                 None => Source::Thunk,
                 Some(build) if known.stands_in(at, build) => Source::StandIn,
                 Some(build) => return Decision::Awaited(build),
             },
         };
         // A voiding takes only records that name a build, so no other result needs a majority.
-        if release == Release::AfterMajority && header.build().is_some() {
+        if release == Release::AfterMajority && transaction.header.build.is_some() {
             return Decision::Held(source);
         }
         Decision::Ready(source)
     }
 
     #[inline]
-    pub(super) fn is_void(&self, header: &Header<'_>) -> bool {
-        header.is_void(self.active.as_ref().map(|active| active.build)) || self.is_fenced && header.is_fenced_out()
+    pub(super) fn is_void(&self, transaction: &Transaction) -> bool {
+        transaction.is_void(self.active.as_ref().map(|active| active.build))
+            || self.is_fenced && transaction.is_fenced_out()
     }
 }
 

@@ -21,10 +21,9 @@ pub(crate) use files::Copied;
 use files::{Files, Stored};
 pub use files::{JournalCursor, JournalPage};
 use plimsoll_core::codec;
-use plimsoll_core::handoff::Voiding;
 use plimsoll_core::id::GroupId;
 use plimsoll_core::key::Value;
-use plimsoll_core::record::Kind;
+use plimsoll_core::record::Voiding;
 use plimsoll_core::thunk::build::Build;
 use plimsoll_core::thunk::{Effects, RESERVED_PREFIX};
 use plimsoll_core::time::{Hlc, Timestamp};
@@ -358,6 +357,7 @@ fn encode(effects: &Effects, bytes: &mut Vec<u8>) {
     codec::encode_plain(&effects.cost, bytes);
 }
 
-fn runs_users_code(Transaction { thunk, .. }: &Transaction) -> bool {
-    !thunk.name.starts_with(RESERVED_PREFIX) || matches!(Kind::of(thunk), Kind::Wrapped | Kind::Guarded | Kind::Switch)
+fn runs_users_code(Transaction { call, .. }: &Transaction) -> bool {
+    // A built-in thunk with terms may maintain a table, or call a thunk of the program.
+    !call.thunk.name.starts_with(RESERVED_PREFIX) || !call.is_bare() || call.is_switch()
 }

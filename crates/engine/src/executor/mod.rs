@@ -41,7 +41,6 @@ pub(crate) use map::is_of_map;
 pub(crate) use pager::Pager;
 pub use participant::Participant;
 pub(crate) use participant::{Case, Output, Partners, is_readable};
-pub use plimsoll_core::record::content_of;
 pub use resolve::{Known, Status};
 pub(crate) use schedule::Role;
 pub use schedule::{Schedule, Turn, merged};

@@ -25,8 +25,7 @@ use plimsoll_core::groups::Layout;
 use plimsoll_core::id::{GroupId, TransactionId};
 use plimsoll_core::key::{Direction, Key, KeyRange, Value};
 use plimsoll_core::query::{Query, Scan};
-use plimsoll_core::record::Header;
-use plimsoll_core::thunk::{Resolve, Wrapped};
+use plimsoll_core::thunk::{Resolve, Terms};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Footprint, Record, Transaction, Versioned};
 use plimsoll_store::Portion;
@@ -161,9 +160,10 @@ impl Schedule {
             Some(Link::RunBy(runner)) => Some((runner, self.unsettled(footprint))),
             Some(Link::Run) | None => None,
         };
-        let mut writers = self.writers.add(at, footprint, is_open);
+        let claims = &transaction.header.placement.claims;
+        let mut writers = self.writers.add(at, footprint, claims, is_open);
         if is_run_here {
-            writers.extend(self.foreign.add(at, &transaction.footprint, false));
+            writers.extend(self.foreign.add(at, &transaction.footprint, claims, false));
         }
         let namesakes: BTreeSet<Timestamp> = names(transaction)
             .filter_map(|id| self.namesakes.insert(id, at))
@@ -235,7 +235,7 @@ impl Schedule {
             (slot.is_open, slot.is_run_here),
             slot.early.as_ref().map(|early| early.runner),
         );
-        self.remove_writer(at, &record.transaction.footprint, kind);
+        self.remove_writer(at, &record.transaction, kind);
         self.release(readers, runner);
     }
 
@@ -300,7 +300,7 @@ impl Schedule {
             }
         } else {
             // The worker has evaluated it in its turn.
-            self.remove_writer(passed, &record.transaction.footprint, (is_open, is_run_here));
+            self.remove_writer(passed, &record.transaction, (is_open, is_run_here));
         }
         self.order.take_if(|order| *order == passed);
         for id in names(&record.transaction) {
@@ -373,10 +373,11 @@ impl Schedule {
         }
     }
 
-    fn remove_writer(&mut self, at: Timestamp, footprint: &Footprint, (is_open, is_run_here): (bool, bool)) {
-        self.writers.remove(at, footprint, is_open);
+    fn remove_writer(&mut self, at: Timestamp, transaction: &Transaction, (is_open, is_run_here): (bool, bool)) {
+        let (footprint, claims) = (&transaction.footprint, &transaction.header.placement.claims);
+        self.writers.remove(at, footprint, claims, is_open);
         if is_run_here {
-            self.foreign.remove(at, footprint, false);
+            self.foreign.remove(at, footprint, claims, false);
         }
     }
 
@@ -439,7 +440,7 @@ pub fn merged<E>(
 
 /// The ids whose outcomes a transaction reads or decides.
 fn names(transaction: &Transaction) -> impl Iterator<Item = TransactionId> {
-    let target = Resolve::is(&transaction.thunk).then(|| target_of(transaction).ok());
-    let previous = Header::of(transaction).call.long().and_then(Wrapped::previous_id);
+    let target = Resolve::is(&transaction.call.thunk).then(|| target_of(transaction).ok());
+    let previous = transaction.call.conditions().and_then(Terms::previous_id);
     std::iter::once(transaction.id).chain(target.flatten()).chain(previous)
 }

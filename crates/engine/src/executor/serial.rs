@@ -328,7 +328,7 @@ impl<V: Versions> SerialExecutor<V> {
     /// thunk is not registered here.
     pub fn dry_run(&self, transaction: &Transaction, at: Hlc) -> Result<Result<DryRun, UnknownThunk>, SnapshotError> {
         let at = self.check_kept(at)?;
-        let tried = match Resolve::is(&transaction.thunk) {
+        let tried = match Resolve::is(&transaction.call.thunk) {
             true => {
                 let effects = Effects {
                     outcome: self.ledger().resolve(transaction, at).0,

@@ -21,12 +21,10 @@ use plimsoll_core::handoff::{Batch, Evaluated};
 use plimsoll_core::id::TransactionId;
 use plimsoll_core::key::{Direction, Key, KeyRange, Value};
 use plimsoll_core::limits::VERSION_RETENTION;
-use plimsoll_core::record::{Header, content_of};
+use plimsoll_core::record::legacy;
 use plimsoll_core::thunk::build::Active;
 use plimsoll_core::thunk::job::OWN_PREFIX;
-use plimsoll_core::thunk::{
-    Effects, Guarded, Order, Registry, Resolve, Skipped, UnknownThunk, View, expiry, required, restore,
-};
+use plimsoll_core::thunk::{Effects, Order, Registry, Resolve, UnknownThunk, View, expiry, restore};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Abort, Content, Ended, Outcome, Record, Settlement, ThunkId, Transaction};
 use plimsoll_store::Versions;
@@ -99,11 +97,10 @@ impl BatchRun<'_> {
         let rest = &self.batch.records[self.next..];
         let mut of_time = rest.iter().take_while(|(timestamp, _)| timestamp.hlc == record.hlc);
         let found = of_time.find(|(timestamp, _)| *timestamp == record);
-        let thunk = found.map(|(_, record)| record.transaction.submitted_thunk());
-        let Some(thunk) = thunk.filter(|thunk| !Skipped::is(thunk)) else {
+        let Some((_, found)) = found.filter(|(_, found)| !found.transaction.call.is_skipped()) else {
             return false;
         };
-        self.block(record, thunk);
+        self.block(record, found.transaction.call.thunk.clone());
         true
     }
 
@@ -174,7 +171,7 @@ impl<V: Versions> SerialExecutor<V> {
             run.block(*timestamp, thunk);
             return None;
         }
-        match self.compute_record((*timestamp, &Header::of(&record.transaction)), &run.journal, known) {
+        match self.compute_record((*timestamp, &record.transaction), &run.journal, known) {
             // A result that depends on a failed read is worth nothing.
             _ if self.versions.failure().is_some() => {
                 run.step_back();
@@ -201,7 +198,7 @@ impl<V: Versions> SerialExecutor<V> {
     pub fn fetch<'a>(&self, records: impl Iterator<Item = &'a Arc<Record>>) {
         let footprints = records.map(|record| &record.transaction.footprint);
         let keys = footprints
-            .flat_map(|footprint| [&footprint.writes, footprint.unmarked_reads()])
+            .flat_map(|footprint| [&footprint.writes, &footprint.reads])
             .flatten();
         self.versions.expect(keys);
     }
@@ -348,17 +345,17 @@ impl<V: Versions> SerialExecutor<V> {
 
     fn compute_record(
         &self,
-        (at, header): (Timestamp, &Header<'_>),
+        (at, transaction): (Timestamp, &Transaction),
         journal: &Journal,
         known: impl FnOnce(&dyn View) -> Option<Effects>,
     ) -> Result<Computed, UnknownThunk> {
-        let decision = match self.decide(at, header, journal, Release::AtOnce) {
+        let decision = match self.decide(at, transaction, journal, Release::AtOnce) {
             Decision::Settled(computed) => return Ok(computed),
             decision => decision,
         };
         let view = self.view(at);
-        let effects = self.effects(decision, (at, header), journal, &view, || known(&view))?;
-        Ok(Computed::of_effects(at, header, effects))
+        let effects = self.effects(decision, (at, transaction), journal, &view, || known(&view))?;
+        Ok(Computed::of_effects(at, transaction, effects))
     }
 
     /// The effects of a record that is neither settled nor held. If its thunk is to run, it does so
@@ -367,15 +364,15 @@ impl<V: Versions> SerialExecutor<V> {
     pub(crate) fn effects(
         &self,
         decision: Decision,
-        (at, header): (Timestamp, &Header<'_>),
+        (at, transaction): (Timestamp, &Transaction),
         journal: &Journal,
         view: &dyn View,
         known: impl FnOnce() -> Option<Effects>,
     ) -> Result<Effects, UnknownThunk> {
-        let run = || self.registry().evaluate_parsed(header, at, view);
+        let run = || self.registry().evaluate(transaction, at, view);
         let count = |adopted: &Effects| {
             if !view.is_abandoned() {
-                self.registry().count_adopted(&header.call.thunk, adopted);
+                self.registry().count_adopted(&transaction.call.thunk, adopted);
             }
         };
         let effects = match decision {
@@ -392,7 +389,7 @@ impl<V: Versions> SerialExecutor<V> {
             Decision::Held(_) => unreachable!("R-10: {at} is not applied before a majority has it"),
         };
         if self.versions.failure().is_none() && !view.is_abandoned() {
-            journal.note(at, header.transaction, &effects);
+            journal.note(at, transaction, &effects);
         }
         Ok(effects)
     }
@@ -400,29 +397,28 @@ impl<V: Versions> SerialExecutor<V> {
     /// Returns the result of a record that is [settled](Decision::Settled). An id that is too old
     /// is refused, and so is the id of another transaction. An id with an outcome keeps it. A
     /// question about another id can be answered here.
-    pub(crate) fn compute_without_thunk(&self, at: Timestamp, header: &Header<'_>) -> Option<Computed> {
-        let transaction = header.transaction;
+    pub(crate) fn compute_without_thunk(&self, at: Timestamp, transaction: &Transaction) -> Option<Computed> {
         let resolved = || Computed::resolved(at, transaction, self.ledger().resolve(transaction, at));
-        self.compute_repeated(at, header)
-            .or_else(|| Resolve::is(&transaction.thunk).then(resolved))
-            .or_else(|| self.compute_false_retry(at, header))
+        self.compute_repeated(at, transaction)
+            .or_else(|| Resolve::is(&transaction.call.thunk).then(resolved))
+            .or_else(|| self.compute_false_retry(at, transaction))
     }
 
     /// Refuses a record that claims to be a later attempt at another id and is none. Its thunk
     /// would see that id, and could take effect under it a second time.
-    fn compute_false_retry(&self, at: Timestamp, header: &Header<'_>) -> Option<Computed> {
-        let (transaction, wrapped) = (header.transaction, header.call.long()?);
-        let previous = self.ledger().first(wrapped.previous_id()?).map(|ended| ended.outcome);
+    fn compute_false_retry(&self, at: Timestamp, transaction: &Transaction) -> Option<Computed> {
+        let terms = transaction.call.conditions()?;
+        let previous = self.ledger().first(terms.previous_id()?).map(|ended| ended.outcome);
         let follows = matches!(previous, Some(Outcome::Aborted(abort)) if abort.ends_attempt());
-        (!follows || wrapped.attempt_id() != Some(transaction.id)).then(|| {
+        (!follows || terms.attempt_id() != Some(transaction.id)).then(|| {
             let abort = Abort::Malformed("the transaction claims to retry an attempt that did not fail".to_owned());
             Computed::settled(at, transaction.id, (at, Outcome::Aborted(abort)))
         })
     }
 
     /// Returns the result of a record if its id alone decides it.
-    pub(super) fn compute_repeated(&self, at: Timestamp, header: &Header<'_>) -> Option<Computed> {
-        let id = header.transaction.id;
+    pub(super) fn compute_repeated(&self, at: Timestamp, transaction: &Transaction) -> Option<Computed> {
+        let id = transaction.id;
         let settled = |effective, outcome| Some(Computed::settled(at, id, (effective, outcome)));
         if let Err(abort) = Outcomes::check_age(id, at.hlc) {
             // The age comes first. When an expired outcome is forgotten depends on where batches
@@ -432,9 +428,9 @@ impl<V: Versions> SerialExecutor<V> {
         let Some(ended) = self.ledger().first(id) else {
             return settled(at, Outcome::Aborted(self.outcomes.before_restore(id, at.hlc)?));
         };
-        match is_repetition(header, ended.content) {
+        match is_repetition(transaction, ended.content) {
             true => settled(ended.effective, ended.outcome),
-            false if self.is_void(header) => settled(at, Effects::void().outcome),
+            false if self.is_void(transaction) => settled(at, Effects::void().outcome),
             false => settled(at, Outcome::Aborted(Abort::IdTaken { first: ended.effective })),
         }
     }
@@ -477,16 +473,20 @@ impl<V: Versions> SerialExecutor<V> {
 }
 
 /// Whether a record is the same transaction as the first one of its id, which had this content.
-pub(crate) fn is_repetition(header: &Header<'_>, first: Content) -> bool {
-    // A guarded record does not say what it holds, so it may be this transaction without the
-    // wrapper.
-    let was_guarded = || first == content_of(&ThunkId::of::<Guarded>(), &Value::default()) && header.call.yields();
+pub(crate) fn is_repetition(transaction: &Transaction, first: Content) -> bool {
+    // A guarded record does not say what it holds, so it may be this transaction without
+    // guards.
+    let was_guarded = || first == legacy::content_of_guarded() && transaction.call.yields();
     // The first record of the id may have come before the first switch.
-    first.may_be(header.call.content()) || first == header.content() || was_guarded()
+    first.may_be(transaction.call.content()) || first == transaction.content() || was_guarded()
 }
 
 /// The thunk that a transaction needs and that is not registered.
 pub fn lacking(registry: &Registry, transaction: &Transaction) -> Option<ThunkId> {
-    let lacking = required(transaction).find(|thunk| !Resolve::is(thunk) && !registry.contains(thunk));
-    lacking.filter(|_| registry.foreign(transaction).is_none())
+    let call = &transaction.call;
+    // The executor evaluates a `Resolve` itself, and the record of another build does not run here.
+    if Resolve::is(&call.thunk) || registry.foreign(transaction).is_some() || registry.can_evaluate(call) {
+        return None;
+    }
+    Some(call.thunk.clone())
 }

@@ -122,7 +122,7 @@ impl Recent {
                 break;
             }
             let transaction = &record.transaction;
-            let (thunk, arguments) = plimsoll_core::thunk::unwrapped(&transaction.thunk, &transaction.arguments);
+            let (thunk, arguments) = (&transaction.call.thunk, &transaction.call.arguments);
             let _ = writeln!(text, "\n{timestamp} {} {thunk}", transaction.id);
             let footprint = &transaction.footprint;
             let _ = writeln!(text, "  arguments {}", cut(format!("{arguments:?}")));
@@ -143,7 +143,7 @@ impl Recent {
     /// The users' thunks that were evaluated above the first bound, and up to the second.
     pub(crate) fn thunks_between(&self, (above, upto): (Hlc, Hlc)) -> BTreeSet<ThunkId> {
         let within = self.records.iter().filter(|(at, ..)| at.hlc > above && at.hlc <= upto);
-        let thunks = within.map(|(_, record, _)| record.transaction.submitted_thunk());
+        let thunks = within.map(|(_, record, _)| record.transaction.call.thunk.clone());
         thunks
             .filter(|thunk| !thunk.name.starts_with(RESERVED_PREFIX))
             .collect()
@@ -175,6 +175,7 @@ mod tests {
     use super::*;
     use plimsoll_core::key::Value;
     use plimsoll_core::lattice::Digest;
+    use plimsoll_core::record::Submitted;
     use plimsoll_core::transaction::{Footprint, ThunkId, Transaction};
 
     fn at(ms: u64) -> Hlc {
@@ -185,15 +186,17 @@ mod tests {
         let record = |ms: u64| {
             let hlc = at(ms);
             let node = NodeId::new(1);
-            let transaction = Transaction {
-                id: TransactionId::from_u128(ms.into()),
-                thunk: ThunkId {
-                    name: "t".into(),
-                    version: 2,
-                },
-                arguments: Value::new(vec![7; bytes]),
-                footprint: Footprint::default(),
-            };
+            let transaction = Transaction::new(
+                TransactionId::from_u128(ms.into()),
+                Submitted::bare(
+                    ThunkId {
+                        name: "t".into(),
+                        version: 2,
+                    },
+                    Value::new(vec![7; bytes]),
+                ),
+                Footprint::default(),
+            );
             (Timestamp { hlc, node }, Arc::new(Record { hlc, transaction }))
         };
         Batch {

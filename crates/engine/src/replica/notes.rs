@@ -195,16 +195,20 @@ impl Notes {
 
     /// Marks the data directory as one that releases below this level must not open.
     pub(crate) fn raise_level(&mut self, level: Level) {
+        if let Err(error) = self.try_raise_level(level) {
+            tracing::warn!(%error, "cannot record the new level in the data directory; the next start will try again");
+        }
+    }
+
+    /// The same for a caller that must not go on without it.
+    pub(crate) fn try_raise_level(&mut self, level: Level) -> Result<(), StoreError> {
         let Some(disk) = self.disk.as_deref().filter(|_| level > self.level()) else {
-            return;
+            return Ok(());
         };
         tracing::info!(folder = %disk.path(), %level, "every member supports this level, and the cluster uses it");
-        match Identity::raise_format(disk, Format::of(level)) {
-            Ok(()) => self.level = Some(level),
-            Err(error) => {
-                tracing::warn!(%error, "cannot record the new level in the data directory; the next start will try again")
-            }
-        }
+        Identity::raise_format(disk, Format::of(level))?;
+        self.level = Some(level);
+        Ok(())
     }
 
     /// Keeps the replica of a group out of service in later processes too.

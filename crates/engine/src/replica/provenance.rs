@@ -15,7 +15,6 @@ use super::legacy::predates_provenance;
 use super::notes::Notes;
 use plimsoll_core::codec::encode_plain;
 use plimsoll_core::encoding::{Decode, Encode};
-use plimsoll_core::record::Header;
 use plimsoll_core::thunk::Registry;
 use plimsoll_core::thunk::build::Build;
 use plimsoll_core::time::{Hlc, Timestamp};
@@ -114,9 +113,9 @@ impl Provenance {
     pub fn reproduces(&self, build: Option<Build>, (at, transaction): (Timestamp, &Transaction)) -> bool {
         let (is_last, mark) = (
             self.program.is_some_and(|last| Some(last.build) == build),
-            Build::of(transaction),
+            transaction.header.build,
         );
-        mark.is_none() && !Header::of(transaction).call.is_of_program()
+        mark.is_none() && !transaction.call.is_of_program()
             || mark.map_or(is_last && at.hlc > self.since, |mark| Some(mark) == build)
             || is_last && self.inherited.contains(&at)
     }

@@ -489,8 +489,8 @@ impl Step<'_> {
         let now = self.now.monotonic;
         if now >= self.host.look_at {
             self.host.look_at = now.plus(self.root.profile().retransmit_min);
-            self.look_at_issued();
-            self.look_at_litter();
+            self.poll_issued();
+            self.poll_garbage();
             self.look_at_evaluation();
             self.look_at_reads();
             self.look_at_pairs();
@@ -619,7 +619,7 @@ impl Step<'_> {
                         assert!(batch.upto <= limit, "I-22: {} is evaluated above {limit}", batch.upto);
                         let void = batch.records.iter().filter(|(at, record)| {
                             !self.root.is_in_tenure(*at) && !ignores_tenure
-                                || layout.voids(at.hlc, self.root.seating_at(at.hlc), &record.transaction.footprint)
+                                || layout.voids(at.hlc, self.root.seating_at(at.hlc), &record.transaction)
                         });
                         let void = void.map(|(at, _)| *at).collect();
                         self.out.tasks.push((group.id, Task::Evaluate { batch, void }));

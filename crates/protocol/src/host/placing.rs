@@ -18,7 +18,7 @@ use plimsoll_core::key::KeyRange;
 use plimsoll_core::query::Scan;
 use plimsoll_core::table::{name_in, range_of};
 use plimsoll_core::time::{Hlc, Monotonic};
-use plimsoll_core::transaction::Footprint;
+use plimsoll_core::transaction::Transaction;
 
 /// How long an attempt may take, and how long other nodes leave its ranges closed.
 const ATTEMPT_MAX: Duration = Duration::from_secs(10);
@@ -178,13 +178,13 @@ impl Step<'_> {
     /// Whether a record must not be issued yet, because it may write a closed range (L-1), or
     /// because the host has yet to see what the last decree says of that.
     #[inline]
-    pub(super) fn must_await_rules(&self, footprint: &Footprint) -> bool {
+    pub(super) fn must_await_rules(&self, transaction: &Transaction) -> bool {
         let layout = &self.host.layout;
         let Some(seating) = layout.seating() else { return false };
         let closed = seating.late().closed.as_ref();
         let closed = closed.filter(|_| !layout.is_planted(GroupBug::WritesWhileClosed));
         self.host.followed != Some(self.root.membership().epoch)
-            || closed.is_some_and(|closed| closed.may_be_written_by(footprint, layout.map()))
+            || closed.is_some_and(|closed| closed.may_be_written_by(transaction, layout.map()))
     }
 
     /// Whether a member's answer at `at` may rest on a map that this host does not know yet, so

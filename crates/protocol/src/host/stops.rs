@@ -9,6 +9,7 @@ use super::super::message::HostMessage;
 use super::super::node::Node;
 use super::{Host, Step};
 use plimsoll_core::groups::{GroupSet, Route};
+use plimsoll_core::record::Skip;
 use plimsoll_core::time::{Monotonic, Timestamp};
 
 /// How many stops of other nodes are kept. Each group has at most one.
@@ -60,7 +61,9 @@ impl Host {
             Some((at, may_have))
         };
         let all = self.own_stops().chain(self.stopped.0.keys().copied());
-        all.chain(root.may_skip()).filter_map(judge).collect()
+        all.chain(root.may_skip().and_then(Skip::record))
+            .filter_map(judge)
+            .collect()
     }
 }
 

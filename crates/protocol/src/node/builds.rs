@@ -1,11 +1,11 @@
 //! What a node knows of builds, and its part in voiding the records that none of them can run. The
 //! driver decides, because it has the journal.
 
+use super::stops::SkipProposal;
 use super::{GroupState, Node};
 use crate::declared::Declarations;
-use plimsoll_core::handoff::Voiding;
 use plimsoll_core::id::{GroupId, NodeId};
-use plimsoll_core::record::Header;
+use plimsoll_core::record::{Skip, Voiding};
 use plimsoll_core::thunk::build::Build;
 use plimsoll_core::time::{Hlc, Monotonic, Timestamp};
 use plimsoll_core::transaction::{ThunkId, Transaction};
@@ -22,7 +22,7 @@ pub(super) enum Unmarked {
 
 impl Unmarked {
     pub(super) fn holds_back(self, transaction: &Transaction) -> bool {
-        self != Self::Run && Build::of(transaction).is_none() && Header::of(transaction).call.is_of_program()
+        self != Self::Run && transaction.header.build.is_none() && transaction.call.is_of_program()
     }
 }
 
@@ -71,7 +71,7 @@ impl Node {
     }
 
     /// What decrees have skipped or voided since `after`, each with the start of its epoch.
-    fn decreed(&self, after: Hlc) -> impl Iterator<Item = (Timestamp, Hlc)> {
+    fn decreed(&self, after: Hlc) -> impl Iterator<Item = (Skip, Hlc)> {
         let later = self
             .state
             .epochs
@@ -91,6 +91,7 @@ impl Node {
     pub fn skips(&self, after: Hlc) -> impl Iterator<Item = (Timestamp, Hlc)> {
         self.decreed(after)
             .filter(|(skip, _)| self.state.voiding(*skip).is_none())
+            .filter_map(|(skip, start)| Some((skip.record()?, start)))
     }
 
     /// The present members, and every set of members that there has been since this time.
@@ -154,22 +155,34 @@ impl Node {
         self.state.epochs.succession.detector().prolong_backoff(member, now);
     }
 
-    /// Lets the engine request a skip, which may stand for a voiding, or ends that request. Its
-    /// proposer does not wait for the `unasked` members.
-    pub fn propose_skip(&mut self, skip: Option<Timestamp>, unasked: Vec<NodeId>) {
+    /// Says how the engine's next [`Change::Skip`](crate::Change::Skip) of `record` is to be made.
+    /// Its proposer does not wait for the `unasked` members.
+    pub fn propose_skip(&mut self, record: Timestamp, skip: Skip, unasked: Vec<NodeId>) {
         let epoch = Some(self.membership().epoch);
-        let stops = &mut self.state.replica.stops;
-        (stops.proposed, stops.proposed_in, stops.unasked) = (skip, epoch, unasked);
+        self.state.replica.stops.proposal = Some(SkipProposal {
+            record,
+            skip,
+            epoch,
+            unasked,
+        });
     }
 
-    /// Makes the engine's request fail.
+    /// Makes that change fail.
     pub fn withdraw_skip(&mut self) {
-        self.state.replica.stops.proposed_in = None;
+        if let Some(proposal) = &mut self.state.replica.stops.proposal {
+            proposal.epoch = None;
+        }
     }
 
-    /// The members for which the engine's last request does not wait.
+    /// Forgets the proposal, once its change has been answered.
+    pub fn end_skip(&mut self) {
+        self.state.replica.stops.proposal = None;
+    }
+
+    /// The members for which the engine's proposal does not wait.
     pub fn unasked(&self) -> &[NodeId] {
-        &self.state.replica.stops.unasked
+        let proposal = self.state.replica.stops.proposal.as_ref();
+        proposal.map_or(&[], |proposal| &proposal.unasked)
     }
 
     /// The voiding for which this node has promised to wait.
@@ -177,7 +190,7 @@ impl Node {
         self.state.voiding(self.may_skip()?)
     }
 
-    pub fn consent_to(&mut self, skip: Option<Timestamp>) {
+    pub fn consent_to(&mut self, skip: Option<Skip>) {
         self.state.replica.stops.consent = skip;
     }
 
@@ -209,14 +222,27 @@ impl Node {
 }
 
 impl GroupState {
-    pub(crate) fn voiding(&self, skip: Timestamp) -> Option<Voiding> {
-        Voiding::of_skip(skip, |node| self.epochs.history.knows(node, self.membership()))
+    pub(crate) fn voiding(&self, skip: Skip) -> Option<Voiding> {
+        skip.as_voiding(|node| self.epochs.history.knows(node, self.membership()))
     }
 
-    /// A proposal holds for one epoch, because each attempt interrupts the cluster.
-    pub(super) fn proposes_to_void(&self, skip: Timestamp) -> bool {
-        let stops = &self.replica.stops;
-        stops.proposed == Some(skip) && stops.proposed_in == Some(self.membership().epoch)
+    /// The engine's proposal for the skip of this record, unless an operator alone asks for that.
+    pub(super) fn proposal_for(&self, record: Timestamp) -> Option<&SkipProposal> {
+        let proposal = self.replica.stops.proposal.as_ref();
+        proposal.filter(|proposal| proposal.record == record)
+    }
+
+    /// The same if it still holds. It holds for one epoch, because each attempt interrupts the
+    /// cluster.
+    pub(super) fn open_proposal_for(&self, record: Timestamp) -> Option<&SkipProposal> {
+        self.proposal_for(record)
+            .filter(|proposal| proposal.epoch == Some(self.membership().epoch))
+    }
+
+    /// What the decree must say that makes the skip of this record.
+    pub(super) fn skip_for(&self, record: Timestamp) -> Skip {
+        self.proposal_for(record)
+            .map_or(Skip::Record(record), |proposal| proposal.skip)
     }
 
     /// The rule for the records of an epoch with these members. They keep results for each other

@@ -11,9 +11,8 @@ use super::super::message::{Declared, Message};
 use super::super::{Change, ChangeError, Doubt, Effect, Refusal, Reply};
 use super::{GroupState, Links, Node, Process, Stop};
 use plimsoll_core::id::NodeId;
-use plimsoll_core::record::Submitted;
-use plimsoll_core::thunk::build::{Build, is_switch};
-use plimsoll_core::thunk::{Wrapped, required};
+use plimsoll_core::record::legacy;
+use plimsoll_core::thunk::build::is_switch;
 use plimsoll_core::time::{Monotonic, Now, Timestamp};
 use plimsoll_core::transaction::{ThunkId, Transaction};
 
@@ -125,38 +124,32 @@ impl GroupState {
         transaction: &Transaction,
     ) -> Result<bool, Refusal> {
         let members = members.unwrap_or(&self.membership().members);
+        let (code, thunk) = (&process.declarations, &transaction.call.thunk);
         // A node of 0.5.0 without the built-in thunks lacks the wrapper. It counts while it is away
         // too, because it could evaluate nothing if it returned with the same program.
-        let (code, thunk) = (&process.declarations, &transaction.thunk);
-        let is_common = code.is_common(thunk.borrowed());
-        let may_lack = !is_common && Wrapped::is(thunk);
-        let lacking = may_lack.then(|| code.lacking(thunk, members.iter().copied()));
-        let build = Build::of(transaction);
+        let wrapper = legacy::required_wrapper(transaction).filter(|wrapper| !code.is_common(wrapper));
+        let build = transaction.header.build;
         let present = self.present(process, members, now);
         let may_evaluate = !code.is_foreign(build) && members.contains(&self.config.id);
         if build.is_some() && !may_evaluate && present.clone().all(|member| code.follows(member, build)) {
             return Err(Refusal::Behind { node: self.config.id });
         }
         // As a rule all members have declared the code, so it does not matter which of them count.
-        let has_submitted = || match Submitted::short_thunk(thunk, &transaction.arguments) {
-            Some(submitted) => code.is_common(submitted),
-            None => code.is_common(transaction.submitted_thunk().borrowed()),
-        };
-        if is_common && !code.awaits(members.iter().copied()) && has_submitted() {
+        if wrapper.is_none() && code.is_common(thunk) && !code.awaits(members.iter().copied()) {
             return Ok(false);
         }
         // Until the first switch every member needs the code, even if the call names a build.
         let build = build.filter(|_| is_switch(thunk) || code.builds().any(|(_, switches)| switches > 0));
         let evaluators = present.filter(move |member| !code.follows(*member, build));
-        let verdict = match lacking.filter(|nodes| !nodes.is_empty()) {
-            Some(nodes) => {
-                let thunk = thunk.clone();
-                Verdict::Lacking { thunk, nodes }
+        let without_wrapper = wrapper
+            .as_ref()
+            .map(|wrapper| code.lacking(wrapper, members.iter().copied()));
+        let verdict = match (wrapper, without_wrapper) {
+            (Some(thunk), Some(nodes)) if !nodes.is_empty() => Verdict::Lacking { thunk, nodes },
+            (wrapper, _) => {
+                let own = Some(thunk.clone()).filter(|thunk| !is_switch(thunk));
+                code.judge(wrapper.into_iter().chain(own), evaluators.clone())
             }
-            None => code.judge(
-                required(transaction).filter(|thunk| !is_switch(thunk)),
-                evaluators.clone(),
-            ),
         };
         drop(evaluators);
         match verdict {
@@ -197,7 +190,7 @@ impl GroupState {
         let streams = self.epochs.periods().flat_map(|period| period.streams().iter());
         let next =
             streams.filter_map(|(coordinator, stream)| Some((*coordinator, stream.record_at(evaluated.next())?)));
-        let mut stopped = next.filter(|(_, record)| required(&record.transaction).any(|needed| needed == *thunk));
+        let mut stopped = next.filter(|(_, record)| record.transaction.call.thunk == *thunk);
         let (node, record) = stopped.next()?;
         Some(Stop {
             at: Timestamp { hlc: record.hlc, node },
@@ -231,7 +224,7 @@ impl GroupState {
     pub(super) fn check_stands_before(&self, process: &Process, change: &Change) -> Result<(), Refusal> {
         let Change::Skip(record) = *change else { return Ok(()) };
         let stands = match self.has_groups {
-            _ if self.proposes_to_void(record) || self.epochs.skipped.contains(&record) => true,
+            _ if self.open_proposal_for(record).is_some() || self.epochs.skips(record) => true,
             true => self.replica.stops.has(record),
             false => self.stands_before(process).is_some_and(|stop| stop.at == record),
         };
@@ -243,9 +236,7 @@ impl GroupState {
     /// Whether evaluation has gone on, after it had stopped before `record`.
     pub(super) fn has_passed(&self, record: Timestamp) -> bool {
         match self.has_groups {
-            _ if self.voiding(record).is_some() || self.replica.stops.proposed == Some(record) => {
-                !self.proposes_to_void(record)
-            }
+            _ if self.proposal_for(record).is_some() => self.open_proposal_for(record).is_none(),
             true => !self.replica.stops.has(record),
             false => self.evaluated() >= record.hlc,
         }

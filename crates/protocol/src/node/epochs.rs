@@ -20,11 +20,10 @@ use super::period::{Appended, Period};
 use super::stops::is_outdated;
 use super::succession::{Aim, Reached};
 use super::{Agreement, GroupState, Now, Process, Replica, Schedule};
-use plimsoll_core::handoff::Voiding;
 use plimsoll_core::id::NodeId;
 use plimsoll_core::limits::CEILING_AHEAD_MAX;
 use plimsoll_core::quorum::majority;
-use plimsoll_core::thunk::build::Build;
+use plimsoll_core::record::Skip;
 use plimsoll_core::time::{Hlc, HybridClock, Monotonic, Timestamp};
 use plimsoll_core::transaction::Record;
 
@@ -83,18 +82,21 @@ impl GroupState {
         period: &Period,
         clock: &HybridClock,
         (replica, has_groups, history): (&Replica, bool, &History),
-        skip: Option<Timestamp>,
+        skip: Option<Skip>,
     ) -> Reached {
-        let voids =
-            |skip: &Timestamp| Voiding::of_skip(*skip, |node| history.knows(node, period.membership())).is_some();
+        let voids = |skip: Skip| {
+            skip.as_voiding(|node| history.knows(node, period.membership()))
+                .is_some()
+        };
         Reached {
             positions: period.durable_positions(),
             clock: clock.last().max(period.last_record()).max(period.ended_at()),
             evaluated: match skip {
-                Some(skip) if replica.stops.consent == Some(skip) => skip.hlc.prev(),
-                Some(skip) if voids(&skip) => Hlc::MAX,
-                Some(record) if has_groups => replica.stops.reached(record),
-                _ => replica.evaluation.reached(skip),
+                Some(skip) if replica.stops.consent == Some(skip) => skip.start().prev(),
+                // Only the engine can tell whether a voiding is safe, and it has not consented.
+                Some(skip) if voids(skip) => Hlc::MAX,
+                Some(Skip::Record(record)) if has_groups => replica.stops.reached(record),
+                _ => replica.evaluation.reached(skip.and_then(Skip::record)),
             },
         }
     }
@@ -307,7 +309,10 @@ impl GroupState {
         let (succession, profile) = (&self.epochs.succession, &self.config.profile);
         let progress = match self.epochs.reconfiguration.skips() {
             Some(record) => {
-                let standing = (self.epochs.skipped.contains(&record), self.has_passed(record));
+                let standing = (
+                    self.epochs.skipped.contains(&self.skip_for(record)),
+                    self.has_passed(record),
+                );
                 let epoch = self.epochs.period.membership().epoch;
                 let reconfiguration = &mut self.epochs.reconfiguration;
                 reconfiguration.progress_of_skip(standing, epoch, now.monotonic)
@@ -340,10 +345,10 @@ impl GroupState {
                 let aim = Aim {
                     members: membership.members.clone(),
                     placement: membership.placement.clone(),
-                    skip: Some(record),
-                    unasked: match self.proposes_to_void(record) {
-                        true => self.replica.stops.unasked.clone(),
-                        false => Vec::new(),
+                    skip: Some(self.skip_for(record)),
+                    unasked: match self.open_proposal_for(record) {
+                        Some(proposal) => proposal.unasked.clone(),
+                        None => Vec::new(),
                     },
                 };
                 (Some(aim), None)
@@ -462,10 +467,10 @@ impl GroupState {
             .filter_map(|stream| stream.first_beyond(evaluated, bytes));
         let waits_before = too_many
             .chain(above_root)
-            .map(Timestamp::last_at)
-            .chain(self.epochs.succession.acceptor().waits_before)
-            .chain(self.replica.stop().map(|stop| stop.at))
-            .min();
+            .chain(self.epochs.succession.acceptor().waits_before.map(Skip::start))
+            .chain(self.replica.stop().map(|stop| stop.at.hlc))
+            .min()
+            .map(Timestamp::last_at);
         let (mut stop, marked_upto, has_switched) = (None, self.runs_marked_upto(), self.replica.has_switched);
         let then = unfinished.map_or(self.membership(), |(period, _)| period.membership());
         let (unmarked, mut left) = (self.unmarked(&then.members, &process.declarations), None);
@@ -474,11 +479,11 @@ impl GroupState {
                 left = (unmarked == Unmarked::Leap).then_some(record.hlc);
                 return true;
             }
-            if self.has_groups && !self.epochs.skipped.contains(&at) {
+            if self.has_groups && !self.epochs.skips(at) {
                 stop = self.replica.stops.check(at, &record.transaction, &process.declarations);
                 stop.take_if(|_| is_outdated(&record.transaction, has_switched));
             }
-            stop.is_some() || record.hlc > marked_upto && Build::of(&record.transaction).is_some()
+            stop.is_some() || record.hlc > marked_upto && record.transaction.header.build.is_some()
         };
         let evaluation = &mut self.replica.evaluation;
         let batch = evaluation.next_batch((limit, waits_before), streams, now, stops);

@@ -84,8 +84,7 @@ impl Front {
                 return true;
             };
             let other = &routed.record.transaction;
-            let is_same = (other.id, &other.thunk, &other.arguments) == (of.id, &of.thunk, &of.arguments)
-                && routed.since <= issued.since;
+            let is_same = other.id == of.id && other.call == of.call && routed.since <= issued.since;
             requests.extend(is_same.then_some(*request));
             !is_same
         });

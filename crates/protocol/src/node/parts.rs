@@ -19,7 +19,7 @@ use super::stops::Stops;
 use super::{Allowance, History, Period, Process, Stop, Succession};
 use plimsoll_core::id::{Epoch, NodeId};
 use plimsoll_core::lattice::Row;
-use plimsoll_core::thunk::Skipped;
+use plimsoll_core::record::Skip;
 use plimsoll_core::time::{Hlc, Monotonic, Now, Timestamp, WallTime};
 use plimsoll_core::transaction::{Record, ThunkId};
 
@@ -35,7 +35,7 @@ pub(crate) struct Epochs {
     /// Every decree installed here, ascending. Nodes that are behind are sent these.
     pub(super) decrees: Vec<Decree>,
     /// The records that these decrees skip.
-    pub(super) skipped: BTreeSet<Timestamp>,
+    pub(super) skipped: BTreeSet<Skip>,
     /// The mark under which the last decree is written. Until it has come back, this node issues
     /// and acknowledges nothing in the epoch of that decree.
     pub(super) installing: Option<SyncMark>,
@@ -100,12 +100,17 @@ impl Epochs {
         self.records_bytes_kept() >= bytes && self.bytes_above(bound) >= bytes
     }
 
-    /// Replaces the records that decrees skip by [`Skipped`]. Every replica evaluates these to the
+    /// Whether a decree skips this record.
+    pub(super) fn skips(&self, record: Timestamp) -> bool {
+        self.skipped.contains(&Skip::Record(record))
+    }
+
+    /// Replaces the calls of the records that decrees skip. Every replica evaluates these to the
     /// same outcome, and they write nothing.
     pub(super) fn pass_over_skipped(&self, batch: &mut Batch) {
         for (timestamp, record) in &mut batch.records {
-            if self.skipped.contains(timestamp) {
-                let transaction = Skipped::in_place_of(&record.transaction);
+            if self.skips(*timestamp) {
+                let transaction = record.transaction.skipped();
                 let hlc = record.hlc;
                 *record = Arc::new(Record { hlc, transaction });
             }

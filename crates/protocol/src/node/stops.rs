@@ -10,9 +10,8 @@ use super::super::declared::Declarations;
 use super::{GroupState, Node, Process, Stop};
 use plimsoll_core::groups::Forget;
 use plimsoll_core::id::{Epoch, NodeId};
-use plimsoll_core::record::Header;
-use plimsoll_core::thunk::build::{Build, is_switch};
-use plimsoll_core::thunk::{Resolve, required};
+use plimsoll_core::record::Skip;
+use plimsoll_core::thunk::Resolve;
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::Transaction;
 
@@ -25,12 +24,21 @@ pub(crate) struct Stops {
     pub(super) own: Option<Stop>,
     /// In the root group: those of all groups here, and whether each may have been evaluated here.
     pub(crate) all: BTreeMap<Timestamp, bool>,
-    /// In the root group: the skip or voiding that the engine proposes, the epoch for whose end it
-    /// does so unless it has withdrawn it, and the one to which it consents.
-    pub(crate) proposed: Option<Timestamp>,
-    pub(crate) proposed_in: Option<Epoch>,
-    pub(crate) consent: Option<Timestamp>,
-    /// The members whose consent the proposed voiding does not need.
+    /// In the root group: what the engine proposes.
+    pub(crate) proposal: Option<SkipProposal>,
+    /// In the root group: the skip or voiding to which the engine consents.
+    pub(crate) consent: Option<Skip>,
+}
+
+/// How the engine wants a [`Change::Skip`](crate::Change::Skip) of its own to be made.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct SkipProposal {
+    /// The record that the change names, and for which evaluation waits.
+    pub(crate) record: Timestamp,
+    pub(crate) skip: Skip,
+    /// The epoch whose end is to decide it; `None` once the engine has withdrawn it.
+    pub(crate) epoch: Option<Epoch>,
+    /// The members whose consent it does not need.
     pub(crate) unasked: Vec<NodeId>,
 }
 
@@ -38,19 +46,21 @@ impl Stops {
     /// Why a record must not be handed out, if so.
     pub(super) fn check(&self, at: Timestamp, transaction: &Transaction, code: &Declarations) -> Option<Stop> {
         // These run no registered code, and their footprints do not name their groups.
-        if Resolve::is(&transaction.thunk) || Forget::of(transaction).is_some() {
+        if Resolve::is(&transaction.call.thunk) || Forget::of(transaction).is_some() {
             return None;
         }
-        if code.is_foreign(Build::of(transaction)) {
+        if code.is_foreign(transaction.header.build) {
             return None;
         }
-        let lacking = required(transaction).find(|thunk| !code.has(thunk) && !is_switch(thunk));
-        let is_registered = lacking.is_none();
-        let thunk = lacking.or_else(|| self.deadly.contains(&at).then(|| transaction.submitted_thunk()))?;
+        let call = &transaction.call;
+        let is_registered = code.has(&call.thunk) || call.is_switch();
+        if is_registered && !self.deadly.contains(&at) {
+            return None;
+        }
         Some(Stop {
             at,
             id: transaction.id,
-            thunk,
+            thunk: call.thunk.clone(),
             is_registered,
         })
     }
@@ -72,7 +82,7 @@ impl Stops {
 /// Whether a call is void because it names no build and comes after a switch, so that it needs no
 /// code.
 pub(super) fn is_outdated(transaction: &Transaction, has_switched: bool) -> bool {
-    has_switched && Build::of(transaction).is_none() && Header::of(transaction).call.is_of_program()
+    has_switched && transaction.header.build.is_none() && transaction.call.is_of_program()
 }
 
 /// The node of a group that owns keys.
@@ -113,7 +123,7 @@ impl GroupState {
     /// covers it.
     pub(super) fn review_stop(&mut self, process: &mut Process) {
         let is_over = |stop: &Stop| {
-            self.epochs.skipped.contains(&stop.at)
+            self.epochs.skips(stop.at)
                 || process.declarations.has(&stop.thunk) != stop.is_registered
                 || stop.is_registered && !self.replica.stops.deadly.contains(&stop.at)
                 || self.evaluated() >= stop.at.hlc
@@ -129,15 +139,15 @@ impl GroupState {
 
 /// The node of the root group.
 impl Node {
-    /// The lowest record that the end of this epoch may skip. All groups here stop before it.
-    pub fn may_skip(&self) -> Option<Timestamp> {
+    /// The earliest of what the end of this epoch may skip or void. All groups here stop before it.
+    pub fn may_skip(&self) -> Option<Skip> {
         self.state.epochs.succession.acceptor().waits_before
     }
 
     /// How far groups may evaluate.
     pub(crate) fn limit_of_groups(&self) -> Hlc {
         self.may_skip()
-            .map_or(Hlc::MAX, |record| record.hlc.prev())
+            .map_or(Hlc::MAX, |skip| skip.start().prev())
             .min(self.watermark())
     }
 }

@@ -25,7 +25,8 @@ use super::super::proposer::Proposer;
 use super::super::{Planted, SyncMark};
 use plimsoll_core::id::NodeId;
 use plimsoll_core::quorum::majority;
-use plimsoll_core::time::{Hlc, Monotonic, Timestamp};
+use plimsoll_core::record::Skip;
+use plimsoll_core::time::{Hlc, Monotonic};
 
 /// One node's part in ending one epoch.
 #[derive(Clone, Debug)]
@@ -80,7 +81,7 @@ pub(super) struct Aim {
     /// Which nodes operators want as coordinators.
     pub(super) placement: Placement,
     /// A record that all replicas skip from then on.
-    pub(super) skip: Option<Timestamp>,
+    pub(super) skip: Option<Skip>,
     /// The members that need not agree to that.
     pub(super) unasked: Vec<NodeId>,
 }
@@ -89,7 +90,7 @@ pub(super) struct Aim {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Held {
     /// The ballot, and the record that its proposer wants to skip.
-    Promise(Ballot, Option<Timestamp>),
+    Promise(Ballot, Option<Skip>),
     Accepted(Ballot),
 }
 
@@ -333,10 +334,10 @@ impl Succession {
     pub(super) fn on_prepare(
         &mut self,
         liveness: &Liveness,
-        (ballot, skip): (Ballot, Option<Timestamp>),
+        (ballot, skip): (Ballot, Option<Skip>),
         (mark, now): (SyncMark, Monotonic),
         profile: &Profile,
-        held: impl Fn(Option<Timestamp>) -> Reached,
+        held: impl Fn(Option<Skip>) -> Reached,
         said: &mut Vec<(NodeId, Message)>,
     ) -> bool {
         self.proposer.on_ballot(ballot);
@@ -472,7 +473,7 @@ impl Succession {
     pub(super) fn on_persisted(
         &mut self,
         mark: SyncMark,
-        held: impl Fn(Option<Timestamp>) -> Reached,
+        held: impl Fn(Option<Skip>) -> Reached,
         said: &mut Vec<(NodeId, Message)>,
     ) {
         while let Some((_, what)) = self.held.pop_front_if(|(held, _)| *held <= mark) {

@@ -8,8 +8,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use ahash::RandomState;
 use indexmap::IndexMap;
 
+use plimsoll_core::groups::keys::original_bytes;
 use plimsoll_core::key::{INDEXES_PREFIX, Key, RESERVATIONS};
-use plimsoll_core::record::marks::original_bytes;
 use plimsoll_core::time::Timestamp;
 use plimsoll_core::transaction::Versioned;
 

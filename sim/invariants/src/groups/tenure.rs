@@ -97,7 +97,7 @@ impl Look<'_> {
     fn breaks_late_rules(&self, layout: &Arc<Layout>, time: Hlc, record: &Record) -> bool {
         let epoch = self.root.epochs.iter().rfind(|epoch| epoch.start < time);
         let seating = epoch.and_then(|epoch| epoch.membership.placement.seating());
-        layout.voids(time, seating.map(|seating| &**seating), &record.transaction.footprint)
+        layout.voids(time, seating.map(|seating| &**seating), &record.transaction)
     }
 
     /// Invariant I-22: a batch ends at or below the root watermark, and names exactly the records

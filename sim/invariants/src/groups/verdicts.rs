@@ -4,6 +4,7 @@ use super::super::Invariant;
 use super::super::order::print;
 use super::Look;
 use plimsoll_core::id::{GroupId, RequestId};
+use plimsoll_core::record::Skip;
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Abort, Outcome, Settlement};
 
@@ -55,7 +56,7 @@ impl Look<'_> {
             });
         } else if is_home && settlement.outcome == Outcome::Aborted(Abort::Skipped) {
             let mut decrees = self.root.epochs.iter().filter_map(|epoch| epoch.decided.as_ref());
-            let is_skipped = decrees.any(|decree| decree.skipped == Some(record));
+            let is_skipped = decrees.any(|decree| decree.skipped == Some(Skip::Record(record)));
             self.require(is_skipped || !self.exists(record), Invariant::Verdict, || {
                 format!("takes {id} at {record} to be void, and it is final in all its groups")
             });

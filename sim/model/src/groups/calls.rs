@@ -117,7 +117,7 @@ impl Request {
     pub(super) fn draw_question(dice: &mut Dice, recent: &[Transaction], seen: Hlc) -> Option<Self> {
         let transaction = (!recent.is_empty()).then(|| dice.pick(recent))?;
         Some(match dice.below(6) {
-            0 if transaction.thunk == ThunkId::of::<Mix>() => Self::DryRun(transaction),
+            0 if transaction.call.thunk == ThunkId::of::<Mix>() => Self::DryRun(transaction),
             1 => Self::Status(transaction.id),
             2 => Self::Changes(ChangesQuery {
                 range: range(dice.below(KEYS.into()) as u8, dice.pick(&[1, 3, KEYS])),

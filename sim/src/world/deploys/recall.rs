@@ -6,7 +6,6 @@ use std::sync::Arc;
 use plimsoll::id::GroupId;
 use plimsoll::thunk::Registry;
 use plimsoll::time::Timestamp;
-use plimsoll_core::record::trusts;
 use plimsoll_core::thunk::build::Build;
 use plimsoll_protocol::node::Standing;
 
@@ -90,7 +89,7 @@ impl<C: Clients> World<C> {
         };
         self.hosts[..self.outside.topology.node_count()].iter().any(|host| {
             let is_away = !host.is_up(time_us) || !members.contains(&host.place()) || silent.contains(&host.id());
-            trusts(record, host.id()) && (is_away || host.is_in_doubt(at))
+            record.header.trust.includes(host.id()) && (is_away || host.is_in_doubt(at))
         })
     }
 }

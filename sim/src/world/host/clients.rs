@@ -7,6 +7,7 @@ use plimsoll::thunk::Thunk;
 use plimsoll::time::Timestamp;
 use plimsoll_core::groups::Route;
 use plimsoll_core::groups::steering::first_partition;
+use plimsoll_core::record::Submitted;
 use plimsoll_core::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_engine::client;
 use plimsoll_engine::client::failover::Miss;
@@ -66,17 +67,17 @@ impl Running {
     /// Converts a request to a call.
     pub(super) fn call_of(&self, body: RequestBody) -> Result<Call, Refusal> {
         let node = self.engine.node().id();
-        let admit = |id, thunk, arguments| {
-            client::admit(self.engine.registry(), id, thunk, arguments).map_err(|error| Refusal::NotAdmitted {
+        let admit = |id, call| {
+            client::admit_submitted(self.engine.registry(), id, call).map_err(|error| Refusal::NotAdmitted {
                 node,
                 reason: error.to_string(),
             })
         };
         Ok(match body {
-            RequestBody::Submit { id, thunk, arguments } => Call::Submit {
+            RequestBody::Submit { id, call } => Call::Submit {
                 ticket: self.gate.enter()?,
                 partition: None,
-                transaction: admit(id, thunk, arguments)?,
+                transaction: admit(id, call)?,
             },
             RequestBody::Resolve { id, target } => Call::Submit {
                 ticket: self.gate.enter()?,
@@ -129,12 +130,12 @@ impl Host {
 
     /// The route that the declared keys give a submission; `None` without groups.
     pub(super) fn route_of(&self, body: &RequestBody) -> Option<Route> {
-        let RequestBody::Submit { id, thunk, arguments } = body else {
+        let RequestBody::Submit { id, call } = body else {
             return None;
         };
         let engine = &self.running.as_ref()?.engine;
         let layout = engine.host()?.layout();
-        let mut transaction = client::admit(engine.registry(), *id, thunk.clone(), arguments.clone()).ok()?;
+        let mut transaction = client::admit_submitted(engine.registry(), *id, call.clone()).ok()?;
         layout.mark(&mut transaction);
         Some(Route::of(&transaction, layout.map()))
     }
@@ -241,8 +242,7 @@ impl Host {
     pub(in crate::world) fn submission<T: Thunk>(&self, time_us: u64, random: [u8; 10], thunk: &T) -> Option<Call> {
         let body = RequestBody::Submit {
             id: TransactionId::from_parts(self.clock.now(time_us).wall.unix_millis(), random),
-            thunk: ThunkId::of::<T>(),
-            arguments: client::arguments(thunk).ok()?,
+            call: Submitted::bare(ThunkId::of::<T>(), client::arguments(thunk).ok()?),
         };
         self.running.as_ref()?.call_of(body).ok()
     }

@@ -90,7 +90,7 @@ impl Host {
         };
         for (_, batch) in batches_in(work) {
             for (at, record) in &batch.records {
-                let (id, thunk) = (record.transaction.id.as_u128(), &record.transaction.thunk);
+                let (id, thunk) = (record.transaction.id.as_u128(), &record.transaction.call.thunk);
                 if id.to_be_bytes().ends_with(MARK_KEPT) {
                     // Once it is skipped, it comes again with another thunk.
                     running.stores.worker.doom(*at, *thunk == ThunkId::of::<Get>());

@@ -63,8 +63,7 @@ impl Host {
             }),
             Request::Submit(transaction) => running.call_of(RequestBody::Submit {
                 id: transaction.id,
-                thunk: transaction.thunk,
-                arguments: transaction.arguments,
+                call: transaction.call,
             }),
         };
         match call {

@@ -139,7 +139,8 @@ fn note_own(batch: &Batch, noted: Option<&Noted>) {
     if let Some(noted) = noted {
         let all = batch.records.iter().map(|(at, record)| (*at, &record.transaction));
         let own = all.filter(|(_, one)| {
-            crate::world::is_of_nodes(one) || one.footprint.reads.last().is_some_and(Key::is_system)
+            let is_marked = one.header.content.is_some() || !one.header.placement.is_empty();
+            crate::world::is_of_nodes(one) || is_marked || one.footprint.reads.last().is_some_and(Key::is_system)
         });
         // A record that is skipped comes again without its thunk.
         own.for_each(|(at, one)| _ = noted.borrow_mut().entry(at).or_insert_with(|| one.clone()));

@@ -12,8 +12,9 @@ use super::thunks;
 use crate::runtime::setup::folders::folder_when_free;
 use plimsoll_core::codec::{Dialect, marked_as_first_format};
 use plimsoll_core::key::{Direction, Key, KeyRange, Value};
+use plimsoll_core::record::Submitted;
 use plimsoll_core::table::is_row;
-use plimsoll_core::thunk::{RESERVED_PREFIX, View, unwrapped};
+use plimsoll_core::thunk::{RESERVED_PREFIX, View};
 use plimsoll_core::time::Timestamp;
 use plimsoll_core::transaction::{Content, Ended, Outcome, Record, ThunkId, Transaction, Versioned};
 use plimsoll_engine::replica::{DiskState, ReplicaState, StateOptions};
@@ -45,21 +46,21 @@ pub(in super::super) fn typed_rows<'a>(
     let mut habits = BTreeMap::<ThunkId, Habit>::new();
     let mut writers = BTreeMap::new();
     for (at, record) in logged.iter().rev().filter(|_| declared.is_none()) {
-        let transaction = thunks::current(&record.transaction);
-        let (thunk, arguments) = {
+        let transaction = {
             let _shapeless = Dialect::Shapeless.enter();
-            unwrapped(&transaction.thunk, &transaction.arguments)
+            thunks::current(&record.transaction)
         };
+        let (thunk, arguments) = (&transaction.call.thunk, &transaction.call.arguments);
         if !thunk.name.starts_with(RESERVED_PREFIX) && transaction.footprint.writes.iter().any(is_plain) {
             writers.insert(*at, thunk.clone());
             habits.entry(thunk.clone()).or_default().observe(
                 state,
                 *at,
-                Transaction {
-                    thunk,
-                    arguments,
-                    ..transaction
-                },
+                Transaction::new(
+                    transaction.id,
+                    Submitted::bare(thunk.clone(), arguments.clone()),
+                    transaction.footprint.clone(),
+                ),
             );
         }
     }
@@ -110,11 +111,8 @@ impl Habit {
             return;
         }
         let (executor, newest) = (state.executor(), Timestamp::last_at(state.evaluated()));
-        let arguments = marked(&transaction.arguments);
-        let with_marks = Transaction {
-            arguments,
-            ..transaction.clone()
-        };
+        let mut with_marks = transaction.clone();
+        with_marks.call.arguments = marked(&transaction.call.arguments);
         for is_blank in [false, true] {
             let writes = |transaction, has_marks| {
                 let view = Seen {

@@ -9,6 +9,7 @@ use plimsoll_core::encoding::{Decode, Encode};
 use plimsoll_core::id::TransactionId;
 use plimsoll_core::key::{Key, KeyRange, Value};
 use plimsoll_core::limits::{RESERVATION_BYTES_MAX, RESERVATION_MAX, RESERVATIONS_MAX};
+use plimsoll_core::record::legacy;
 use plimsoll_core::thunk::{Effects, Guarded, Registry, Reservations, Reserve, Thunk, View};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Abort, Outcome, ThunkId, Transaction};
@@ -21,12 +22,12 @@ pub(in super::super) fn evaluate(
     now: Timestamp,
     view: &dyn View,
 ) -> Result<Effects, String> {
-    if transaction.thunk.name == Reserve::NAME {
-        return reserve(&transaction.arguments, now, view)
+    if transaction.call.thunk.name == Reserve::NAME {
+        return reserve(&transaction.call.arguments, now, view)
             .ok_or_else(|| format!("the reservation at {now} cannot be decoded"));
     }
     let transaction = current(transaction);
-    let thunk = transaction.submitted_thunk();
+    let thunk = transaction.call.thunk.clone();
     let effects = registry.evaluate(&transaction, now, view).map_err(|_| {
         format!(
             "its log has unflushed transactions of thunk {thunk}, and format 1 did not store their results; open or \
@@ -52,9 +53,9 @@ pub(in super::super) fn evaluate(
 /// footprint. That one is empty: three lists without elements.
 pub(super) fn current(transaction: &Transaction) -> Transaction {
     let mut transaction = transaction.clone();
-    if transaction.thunk.name == Guarded::NAME {
-        transaction.thunk = ThunkId::of::<Guarded>();
-        transaction.arguments = Value::new([transaction.arguments.as_bytes(), &[0; 3]].concat());
+    if transaction.call.is_bare() && transaction.call.thunk.name == Guarded::NAME {
+        let arguments = Value::new([transaction.call.arguments.as_bytes(), &[0; 3]].concat());
+        transaction.call = legacy::unwrap(ThunkId::of::<Guarded>(), arguments);
     }
     transaction
 }

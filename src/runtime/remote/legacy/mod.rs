@@ -16,8 +16,8 @@ use tokio::time::timeout_at;
 use super::directory::Directory;
 use super::status::{NodeStatus, Part, ReplicaError, StatusQuery};
 use super::wire::{
-    ArgumentForm, CallOrigin, CallRequest, ExchangeError, Found, Invocation, Purpose, QuorumAttempt, RelayedClient,
-    Request, Response, Written, decode, encode,
+    ArgumentForm, CallOrigin, CallRequest, ExchangeError, Found, Purpose, QuorumAttempt, RelayedClient, Request,
+    Response, Written, decode, encode,
 };
 use crate::net::{Caller, RequestError};
 use crate::runtime::process::ProcessStatus;
@@ -25,6 +25,8 @@ use plimsoll_core::encoding::{Decode, Encode};
 use plimsoll_core::groups::Rule;
 use plimsoll_core::id::{GenesisId, GroupId, NodeId, TransactionId};
 use plimsoll_core::key::Value;
+use plimsoll_core::record::Submitted;
+use plimsoll_core::record::legacy::{unwrap, wrap};
 use plimsoll_core::thunk::build::Build;
 use plimsoll_core::thunk::ignored::Ignored;
 use plimsoll_core::thunk::meter::Figures;
@@ -98,14 +100,15 @@ struct OldInvocation {
     arguments: Value,
 }
 
-impl From<OldInvocation> for Invocation {
+impl From<OldInvocation> for Submitted {
     fn from(OldInvocation { thunk, arguments }: OldInvocation) -> Self {
-        Self { thunk, arguments }
+        unwrap(thunk, arguments)
     }
 }
 
-impl From<Invocation> for OldInvocation {
-    fn from(Invocation { thunk, arguments }: Invocation) -> Self {
+impl From<&Submitted> for OldInvocation {
+    fn from(call: &Submitted) -> Self {
+        let (thunk, arguments) = wrap(call);
         Self { thunk, arguments }
     }
 }
@@ -325,7 +328,7 @@ impl OldRequest {
     /// The partition is only advice, so it is dropped where 0.5.0 has no field for it.
     fn of_call(call: CallRequest) -> Self {
         let id = call.id;
-        let invocation = OldInvocation::from(call.invocation);
+        let invocation = OldInvocation::from(&call.submitted);
         let (dry_run, quorum, partition) = match call.purpose {
             Purpose::Submit { partition } => (None, None, partition),
             Purpose::DryRun { mode, quorum } => (Some(mode), quorum, None),

@@ -46,7 +46,7 @@ fn call_in(caller: &Caller, bytes: &[u8]) -> CallRequest {
         panic!("{bytes:?} is no call");
     };
     assert_eq!(call.id, TransactionId::from_u128(9));
-    assert_eq!(encode(&OldInvocation::from(call.invocation.clone())), CALL[1..]);
+    assert_eq!(encode(&OldInvocation::from(&call.submitted)), CALL[1..]);
     call
 }
 

@@ -6,6 +6,7 @@ use crate::groups::claim::{Claim, Mode, Region};
 use crate::groups::decreed::{Closed, LateRules};
 use crate::groups::{Forget, GroupMap};
 use crate::id::{Epoch, GroupId, NodeId};
+use crate::record::Placement;
 use crate::time::at;
 
 fn range(first: u8, end: u8) -> KeyRange {
@@ -91,15 +92,31 @@ fn only_what_may_write_a_closed_range_waits() {
         ranges: vec![range(1, 2)],
     };
     let layout = first_layout();
-    let waits = |footprint: Footprint| closed.may_be_written_by(&footprint, layout.map());
+    let waits = |(footprint, placement): (Footprint, Placement)| {
+        let mut transaction = Forget(Hlc::ZERO).transaction();
+        transaction.footprint = footprint;
+        transaction.header.placement = placement.into();
+        closed.may_be_written_by(&transaction, layout.map())
+    };
+    let declaring = |footprint| (footprint, Placement::default());
     let claiming = |region, mode| {
         let group = GroupId::FIRST;
-        Footprint::new().read(Claim { group, region, mode }.key())
+        let placement = Placement {
+            claims: vec![Claim { group, region, mode }],
+            ..Placement::default()
+        };
+        (Footprint::new(), placement)
     };
-    assert!(waits(Footprint::new().write(Key::new([1, 7]))));
+    let open = Placement {
+        open_in: Some(GroupId::FIRST),
+        ..Placement::default()
+    };
+    assert!(waits(declaring(Footprint::new().write(Key::new([1, 7])))));
     assert!(waits(claiming(Region::Prefix(Key::default()), Mode::Blind)));
-    assert!(waits(Footprint::new().read(Mark::Open(GroupId::FIRST).key())));
-    assert!(!waits(Footprint::new().read(Key::new([1])).write(Key::new([2]))));
+    assert!(waits((Footprint::new(), open)));
+    assert!(!waits(declaring(
+        Footprint::new().read(Key::new([1])).write(Key::new([2]))
+    )));
     assert!(!waits(claiming(Region::Prefix(Key::default()), Mode::Reads)));
     assert!(!waits(claiming(Region::Prefix(Key::new([2])), Mode::Both)));
     assert!(!waits(claiming(Region::Partition(7), Mode::Both)));
@@ -116,9 +133,9 @@ fn a_record_is_void_if_it_writes_a_closed_range_or_has_the_route_of_another_map(
         let route = Route::of(&transaction, front.map());
         front.mark_rules(&mut transaction);
         assert_eq!(Route::of(&transaction, front.map()), route);
-        transaction.footprint
+        transaction
     };
-    let void_at = |footprint| [5, 15, 25].map(|time| twice.voids(at(time).hlc, None, &footprint));
+    let void_at = |record| [5, 15, 25].map(|time| twice.voids(at(time).hlc, None, &record));
     assert_eq!(void_at(writing(1, &first_layout())), [false, true, true]);
     assert_eq!(void_at(writing(1, &once))[1..], [false, true]);
     assert_eq!(void_at(writing(2, &first_layout())), [false; 3]);

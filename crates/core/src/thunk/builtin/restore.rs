@@ -7,9 +7,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::orders::{DeleteRanges, Order, Restoring};
+use crate::groups::keys;
 use crate::id::GroupId;
 use crate::key::{Key, KeyRange, Value};
-use crate::record::marks;
 use crate::thunk::protected::{self, RESTORING};
 use crate::thunk::{Direction, Evaluation, Thunk};
 use crate::transaction::{Abort, Footprint};
@@ -25,7 +25,7 @@ pub(crate) fn is_fence(marker: &Value) -> bool {
 /// database that was ever restored needs to look for it.
 pub fn is_fenced(get: impl Fn(&Key) -> Option<Value>) -> bool {
     let marker = Key::from(RESTORING);
-    let copies = (1..=u8::MAX).map(|group| marks::copy_of(GroupId::new(group.into()), &marker));
+    let copies = (1..=u8::MAX).map(|group| keys::copy_of(GroupId::new(group.into()), &marker));
     get(&Restoring::key()).is_some()
         && copies
             .chain([marker.clone()])

@@ -83,7 +83,7 @@ impl Evaluation<'_> {
             .get()
             .copied()
             .flatten()
-            .filter(|_| self.rules >= Rules::Stamped);
+            .filter(|_| self.rules >= Rules::Level4);
         let is_here = |id: &JobId| match self.group() {
             Some(group) => self.view.view.is_in(group, &id.job_key()),
             None => near.is_none() || self.view.view.owner(&id.job_key()) == near,

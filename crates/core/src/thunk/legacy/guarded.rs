@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::TransactionId;
 use crate::key::Value;
-use crate::record::Header;
 use crate::thunk::access::Access;
 use crate::thunk::cost::{Effects, Metered};
 use crate::thunk::invocation::Invocation;
@@ -87,16 +86,15 @@ impl Guarded {
     }
 
     fn inner_footprint(&self, registry: &Registry) -> Result<Footprint, FootprintError> {
-        registry.footprint_within_wrapper(&self.guarded(), &self.arguments, &self.found)
+        registry.footprint_on_terms(&self.guarded(), &self.arguments, Some(&self.found))
     }
 
-    /// Evaluates the record that holds this at `now` over `view`. If the guarded thunk is not
+    /// Evaluates the record that holds this over `view`. If the guarded thunk is not
     /// registered, it returns an error, and nothing is known of the outcome.
     pub(in crate::thunk) fn evaluate_in(
         &self,
         registry: &Registry,
-        header: &Header<'_>,
-        now: Timestamp,
+        invocation: &Invocation<'_>,
         view: &dyn View,
     ) -> Result<Effects, UnknownThunk> {
         let mut metered = Metered::new(view, 0);
@@ -106,13 +104,13 @@ impl Guarded {
             Err(FootprintError::UnknownThunk(unknown)) => return Err(unknown),
             Err(error) => return aborted(Abort::Malformed(error.to_string())),
         };
-        let reservations = match self.admit(&footprint, &mut metered, now) {
+        let reservations = match self.admit(&footprint, &mut metered, invocation.now) {
             Ok(reservations) => reservations,
             Err(abort) => return Ok(Effects::aborted(abort, metered.cost())),
         };
         let invocation = Invocation {
             cost: metered.cost(),
-            ..Invocation::of(header, &self.arguments, now)
+            ..*invocation
         };
         let mut effects = registry.invoke(&invocation, &Access::Declared(&footprint), view)?;
         if let Outcome::Aborted(Abort::Undeclared { key, .. }) = &effects.outcome

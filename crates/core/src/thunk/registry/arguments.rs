@@ -9,7 +9,7 @@ use super::Registry;
 use crate::codec::{self, Annexed, Samples, call};
 use crate::key::Value;
 use crate::limits::RECORD_BYTES_MAX;
-use crate::record::{Kind, Submitted, Wrapped};
+use crate::record::Submitted;
 use crate::thunk::Thunk;
 use crate::thunk::build::{Active, Described};
 use crate::thunk::unwind::catch;
@@ -79,49 +79,31 @@ impl Registry {
         self.find(thunk).or_else(|| self.queries.get(thunk))?.arguments()
     }
 
-    /// Replaces the arguments of the program's thunk, inside the wrapper if there is one.
-    fn rewritten(
-        &self,
-        (thunk, arguments): (&ThunkId, &Value),
-        rewrite: impl FnOnce(&ThunkId, &dyn Arguments, &Value) -> Option<Value>,
-    ) -> Option<Value> {
-        let rewrite = |thunk, arguments| catch(|| rewrite(thunk, self.arguments(thunk)?, arguments)).ok()?;
-        let call = Submitted::parse(thunk, arguments);
-        let Some(wrapped) = call.wrapped() else {
-            return rewrite(thunk, arguments);
-        };
-        let arguments = rewrite(&wrapped.thunk, &wrapped.arguments)?;
-        Some(
-            Wrapped {
-                arguments,
-                ..wrapped.into_owned()
-            }
-            .encode(),
-        )
+    /// Runs serde code of the program for one of its thunks.
+    fn rewritten(&self, thunk: &ThunkId, rewrite: impl FnOnce(&dyn Arguments) -> Option<Value>) -> Option<Value> {
+        let own = self.arguments(thunk)?;
+        catch(|| rewrite(own)).ok()?
     }
 
-    /// `None` unless this is a call of the program's, and `Some(None)` if its type is opaque.
-    pub fn signature(&self, thunk: &ThunkId, arguments: &Value) -> Option<Option<u64>> {
-        if let Some(code) = Submitted::short_thunk(thunk, arguments).and_then(|thunk| self.find_named(thunk)) {
-            return Some(code.arguments()?.sampled().signature);
-        }
-        let call = Some(Submitted::parse(thunk, arguments)).filter(|call| call.kind != Kind::Guarded)?;
-        Some(self.arguments(&call.thunk)?.sampled().signature)
+    /// Equal signatures mean equal types of arguments. It is `None` for a thunk that is not the
+    /// program's, and `Some(None)` for a type that cannot be compared.
+    pub fn signature(&self, thunk: &ThunkId) -> Option<Option<u64>> {
+        Some(self.arguments(thunk)?.sampled().signature)
     }
 
+    /// The arguments with their names, which any build reads.
     pub fn by_name(&self, thunk: &ThunkId, arguments: &Value) -> Option<Value> {
-        self.rewritten((thunk, arguments), |_, own, arguments| own.by_name(arguments))
+        self.rewritten(thunk, |own| own.by_name(arguments))
     }
 
-    pub fn by_position(&self, thunk: &ThunkId, arguments: &Value) -> Option<Value> {
-        self.rewritten((thunk, arguments), |thunk, _, named| {
-            self.any_code(thunk).ok()?.encoded_again(named)
-        })
+    /// The other way round; `None` if this program cannot read them.
+    pub fn by_position(&self, thunk: &ThunkId, named: &Value) -> Option<Value> {
+        self.rewritten(thunk, |_| self.any_code(thunk).ok()?.encoded_again(named))
     }
 
     /// The arguments of a client or job of 0.2.0 as this build has them; `None` if they stay.
-    pub fn arranged(&self, thunk: &ThunkId, arguments: &Value, active: &Active) -> Option<Value> {
-        self.rewritten((thunk, arguments), |thunk, own, plain| {
+    pub fn arranged(&self, thunk: &ThunkId, plain: &Value, active: &Active) -> Option<Value> {
+        self.rewritten(thunk, |own| {
             let names = active.find(thunk)?.first_names.as_ref()?;
             let differs = own.sampled().names.as_ref() != Some(names) && Annexed::of(plain.as_bytes()).is_none();
             differs.then(|| own.arranged(plain, names))?
@@ -130,10 +112,12 @@ impl Registry {
 
     /// What identifies a call under its id in every build and version; `None` for staged
     /// transactions and those of Plimsoll, whose content does not depend on the build anyway.
-    pub fn content_by_name(&self, call: &Submitted<'_>) -> Option<Content> {
-        let is_staged = call.kind == Kind::Guarded || call.long().is_some_and(Wrapped::is_staged);
-        let (thunk, own) = (&call.thunk, self.arguments(&call.thunk).filter(|_| !is_staged)?);
-        let hash = catch(|| own.hash(&call.arguments())).ok()??;
+    pub fn content_by_name(&self, call: &Submitted) -> Option<Content> {
+        if call.is_staged() {
+            return None;
+        }
+        let (thunk, own) = (&call.thunk, self.arguments(&call.thunk)?);
+        let hash = catch(|| own.hash(&call.arguments)).ok()??;
         Some(Content::of_bytes(thunk.name.as_bytes(), 0, &hash.to_le_bytes()))
     }
 

@@ -4,23 +4,12 @@
 //! The runs of jobs bypass admission, and a nested call is no record.
 
 use super::Registry;
-use crate::record::Submitted;
-use crate::transaction::{ThunkId, Transaction};
+use crate::transaction::ThunkId;
 
 #[doc(hidden)]
 impl Registry {
     #[inline]
     pub fn is_internal(&self, thunk: &ThunkId) -> bool {
         self.has_internal && self.find(thunk).is_some_and(|code| code.is_internal())
-    }
-
-    /// The internal thunk that a transaction calls, in whatever wrapper.
-    #[inline]
-    pub fn internal_thunk_of(&self, transaction: &Transaction) -> Option<ThunkId> {
-        if !self.has_internal {
-            return None;
-        }
-        let thunk = Submitted::parse(&transaction.thunk, &transaction.arguments).thunk;
-        self.is_internal(&thunk).then_some(thunk)
     }
 }

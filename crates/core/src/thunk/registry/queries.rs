@@ -5,13 +5,14 @@ use std::sync::Arc;
 use super::{Code, CodeOf, Function, RESERVED_PREFIX, Registry, RegistryError, arguments, check_name};
 use crate::codec::call::always_reads_back;
 use crate::limits::QUERY_COST_MAX;
+use crate::record::Submitted;
 use crate::thunk::Evaluation;
 use crate::thunk::meter::Meter;
 use crate::thunk::query::{AsThunk, Queried, QueryFn, query_id};
 use crate::thunk::unwind::catch;
 use crate::thunk::view::View;
 use crate::time::Hlc;
-use crate::transaction::{ThunkId, Transaction};
+use crate::transaction::ThunkId;
 
 impl Registry {
     /// Adds a query function.
@@ -49,7 +50,7 @@ impl Registry {
     }
 
     /// Runs a call, if it is one of a query.
-    pub(crate) fn run_query(&self, call: &Transaction, snapshot: (Hlc, &dyn View)) -> Option<Queried> {
+    pub(crate) fn run_query(&self, call: &Submitted, snapshot: (Hlc, &dyn View)) -> Option<Queried> {
         let code = self.queries.get(&call.thunk)?;
         let run = |evaluation: &mut Evaluation<'_>| code.evaluate(&call.arguments, evaluation);
         let _timer = code.meter.as_deref().and_then(Meter::start);

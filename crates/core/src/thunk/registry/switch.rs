@@ -3,8 +3,6 @@
 use super::{RESERVED_PREFIX, Registry, run_once};
 use crate::key::{Key, KeyRange, Value};
 use crate::limits::THUNKS_MAX;
-use crate::record::Header;
-use crate::record::marks::Marked;
 use crate::thunk::access::Access;
 use crate::thunk::build::{Active, Build};
 use crate::thunk::cost::Effects;
@@ -12,7 +10,6 @@ use crate::thunk::invocation::Invocation;
 use crate::thunk::live::Live;
 use crate::thunk::protected::RESTORING;
 use crate::thunk::view::View;
-use crate::time::Timestamp;
 use crate::transaction::{Abort, Footprint, Transaction};
 
 #[doc(hidden)]
@@ -31,17 +28,8 @@ impl Registry {
     /// The build that a record needs, if that is not this one.
     #[inline(always)]
     pub fn foreign(&self, transaction: &Transaction) -> Option<Build> {
-        match Marked::may_name(&transaction.footprint, self.build?) {
-            true => None,
-            false => Build::of(transaction),
-        }
-    }
-
-    /// The same for a record that names this build.
-    #[inline]
-    pub fn unless_own(&self, build: Option<Build>) -> Option<Build> {
         let own = self.build?;
-        build.filter(|build| *build != own)
+        transaction.header.build.filter(|build| *build != own)
     }
 
     pub fn has_program(&self) -> bool {
@@ -51,36 +39,34 @@ impl Registry {
     }
 
     /// Evaluates a switch. Several nodes may submit one, so it must follow the one that they knew.
-    pub(super) fn switch(&self, header: &Header<'_>, now: Timestamp, view: &dyn View) -> Effects {
-        let transaction = header.transaction;
+    pub(super) fn switch(&self, invocation: &Invocation<'_>, view: &dyn View) -> Effects {
         let switches = |value: Option<&Value>| value.and_then(Active::of).map_or(0, |active| active.switches);
-        if switches(Some(&transaction.arguments)) != switches(view.catalog(&Active::key()).as_ref()) + 1 {
+        if switches(Some(invocation.arguments)) != switches(view.catalog(&Active::key()).as_ref()) + 1 {
             return Effects::aborted(
                 Abort::Stale {
-                    at: now.hlc,
+                    at: invocation.now.hlc,
                     keys: vec![Active::key()],
                 },
                 0,
             );
         }
         let access = Access::Within(&[KeyRange::from(Key::default())], None);
-        self.declare_all((header, now), access, view).0
+        self.declare_all(invocation, access, view).0
     }
 
     pub(super) fn declare_all(
         &self,
-        (header, now): (&Header<'_>, Timestamp),
+        invocation: &Invocation<'_>,
         access: Access<'_>,
         stored: &dyn View,
     ) -> (Effects, Footprint) {
-        let (transaction, rules) = (header.transaction, header.call.rules());
         run_once(
-            &Invocation::of(header, &transaction.arguments, now),
+            invocation,
             access,
             &Live {
                 stored,
-                now: now.hlc,
-                rules,
+                now: invocation.now.hlc,
+                rules: invocation.rules,
             },
             &|evaluation| {
                 // A restore brings a catalog of its own, and the tables are declared after it.
@@ -89,7 +75,7 @@ impl Registry {
                         self.tables.iter().try_for_each(|table| table.switch(evaluation))
                     })?;
                 }
-                evaluation.write_unchecked(&Active::key(), Some(transaction.arguments.clone()))?;
+                evaluation.write_unchecked(&Active::key(), Some(invocation.arguments.clone()))?;
                 Ok(Value::default())
             },
         )

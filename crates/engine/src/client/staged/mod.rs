@@ -26,12 +26,12 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 pub use mailbox::{Ask, AskId, Mailbox, Told};
 pub use stage::Stage;
 
-use super::{NotSubmitted, admit, arguments};
+use super::{NotSubmitted, admit_submitted, arguments};
 use plimsoll_core::codec::EncodeError;
 use plimsoll_core::groups::GroupSet;
 use plimsoll_core::id::TransactionId;
 use plimsoll_core::key::{Key, Value};
-use plimsoll_core::thunk::{Guards, Keys, Refuse, Registry, Retry, Stages, Thunk, Wrapped};
+use plimsoll_core::thunk::{Guards, Keys, Refuse, Registry, Retry, Stages, Submitted, Terms, Thunk};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_protocol::ReadMode;
@@ -348,7 +348,8 @@ impl Course {
             true => Keys::Open,
         };
         let (reason, expiry) = (last.reason.clone(), last.expiry.clone());
-        let wrapped = Wrapped {
+        let terms = Terms {
+            keys,
             stages: last.is_staged.then_some(Stages { guards, reason, expiry }),
             holder,
             retry: self.since.map(|since| Retry {
@@ -356,9 +357,9 @@ impl Course {
                 number: self.attempts,
                 since,
             }),
-            ..Wrapped::new(last.thunk.clone(), last.arguments.clone(), keys)
         };
-        Ok(admit(&self.registry, id, Wrapped::id(), wrapped.encode())?)
+        let call = Submitted::on_terms(last.thunk.clone(), last.arguments.clone(), terms);
+        Ok(admit_submitted(&self.registry, id, call)?)
     }
 
     /// Submits the end of a run under the first id that has had no end yet. If an earlier start has

@@ -10,9 +10,9 @@ use std::time::Duration;
 use super::{Ask, Course, Staging, Told};
 use crate::client::{admit, arguments};
 use plimsoll_core::groups::GroupSet;
+use plimsoll_core::groups::keys::reservations_of;
 use plimsoll_core::key::{Key, KeyRange};
 use plimsoll_core::limits::RESERVATION_MAX;
-use plimsoll_core::record::marks::Mark;
 use plimsoll_core::thunk::{Reservations, Reserve};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Footprint, Outcome, Settlement, ThunkId};
@@ -163,7 +163,7 @@ impl Course {
         // Each group stores its own reservations. The request also goes to the groups of earlier
         // ones, where those would otherwise block other transactions until they expire.
         self.reserved_in = self.reserved_in.and(self.groups_of(&touched));
-        keys.extend(self.reserved_in.iter().map(|group| Mark::Reservations(group).key()));
+        keys.extend(self.reserved_in.iter().map(reservations_of));
         let reserve = Reserve {
             holder: self.holder,
             keys,

@@ -149,7 +149,7 @@ impl World {
         let id = TransactionId::from_u128(self.commits);
         let admitted = admit_call(&self.registry, id, &ThunkId::of::<T>(), &arguments(thunk).unwrap());
         let mut transaction = admitted.unwrap();
-        stamp(&mut transaction);
+        stamp(&mut transaction, plimsoll_core::thunk::Level::CURRENT);
         let timestamp = Timestamp::last_at(Hlc::from_unix_millis(self.now_ms));
         let effects = self.registry.evaluate(&transaction, timestamp, &self.rows).unwrap();
         for (key, value) in effects.writes {

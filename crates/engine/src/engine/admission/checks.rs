@@ -8,7 +8,6 @@ use crate::engine::context::Context;
 use crate::engine::legacy::homes::is_by_id;
 use crate::engine::state::snapshot::is_of_data;
 use plimsoll_core::limits::ID_AHEAD_MAX;
-use plimsoll_core::record::{Header, Submitted};
 use plimsoll_core::thunk::Resolve;
 use plimsoll_core::thunk::job::MAINTENANCE_PREFIX;
 use plimsoll_core::time::Now;
@@ -36,7 +35,7 @@ pub(crate) fn check<C>(
     check_not_internal(cx, call)?;
     check_fence(cx, call)?;
     match call {
-        Call::DryRun { transaction, .. } if cx.host.is_divided && Resolve::is(&transaction.thunk) => {
+        Call::DryRun { transaction, .. } if cx.host.is_divided && Resolve::is(&transaction.call.thunk) => {
             let what = "a dry run of a resolve".into();
             Err(Refusal::NotWithGroups { what })
         }
@@ -63,7 +62,7 @@ pub(crate) fn check<C>(
 fn lacks_home(cx: &Context, transaction: &Transaction, now: Now) -> bool {
     is_by_id(cx, transaction.id).is_none()
         && transaction.id.unix_millis() <= cx.root.time(now).unix_millis() + ID_AHEAD_MAX.as_millis() as u64
-        && Header::of(transaction).call.is_declared_by_program()
+        && transaction.call.is_declared_by_program()
 }
 
 /// Refuses a client's call of an internal thunk. Every call of a handle or a connection passes
@@ -72,9 +71,10 @@ fn check_not_internal(cx: &Context, call: &Call) -> Result<(), Refusal> {
     let (Call::Submit { transaction, .. } | Call::DryRun { transaction, .. }) = call else {
         return Ok(());
     };
-    let Some(thunk) = cx.registry.internal_thunk_of(transaction) else {
+    let thunk = &transaction.call.thunk;
+    if !cx.registry.is_internal(thunk) {
         return Ok(());
-    };
+    }
     let reason = format!("thunk {thunk} is internal, so only other thunks, jobs and actions can call it");
     Err(Refusal::NotAdmitted { node: cx.id(), reason })
 }
@@ -84,10 +84,10 @@ pub(super) fn check_build(cx: &Context, call: &Call) -> Result<(), Refusal> {
     let (Call::Submit { transaction, .. } | Call::DryRun { transaction, .. }) = call else {
         return Ok(());
     };
-    let call = cx.follows(cx.id()).then(|| Header::of(transaction).call);
-    let Some(thunk) = call.filter(Submitted::is_of_program).map(|call| call.thunk) else {
+    if !cx.follows(cx.id()) || !transaction.call.is_of_program() {
         return Ok(());
-    };
+    }
+    let thunk = transaction.call.thunk.clone();
     if !thunk.name.starts_with(MAINTENANCE_PREFIX) {
         return Err(Refusal::Behind { node: cx.id() });
     }
@@ -100,9 +100,7 @@ pub(super) fn check_build(cx: &Context, call: &Call) -> Result<(), Refusal> {
 fn check_fence(cx: &Context, call: &Call) -> Result<(), Refusal> {
     let is_refused = cx.applied.is_fenced
         && match call {
-            Call::Submit { transaction, .. } | Call::DryRun { transaction, .. } => {
-                Header::of(transaction).is_fenced_out()
-            }
+            Call::Submit { transaction, .. } | Call::DryRun { transaction, .. } => transaction.is_fenced_out(),
             Call::Read { query, .. } => is_of_data(query),
             _ => false,
         };

@@ -9,13 +9,13 @@ use super::fetching::Fetching;
 use crate::engine::call::Answer;
 use crate::engine::context::Context;
 use crate::engine::legacy::homes::is_by_id;
-use plimsoll_core::groups::{Claim, Claims, Layout, Lesson};
+use plimsoll_core::groups::{Claims, Layout, Lesson};
 use plimsoll_core::id::RequestId;
 use plimsoll_core::key::Key;
-use plimsoll_core::record::{Header, Kind, Submitted, stamp};
+use plimsoll_core::record::{Header, Submitted, Terms};
 use plimsoll_core::table::range_of;
 use plimsoll_core::thunk::job::MAINTENANCE_PREFIX;
-use plimsoll_core::thunk::{Resolve, Restoring, Wrapped};
+use plimsoll_core::thunk::{Resolve, Restoring};
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction};
 use plimsoll_protocol::{Refusal, Reply};
@@ -72,11 +72,11 @@ pub(crate) enum ClaimStep {
 
 /// Whether this front has to choose claims for the transaction.
 pub(super) fn needs_claims(cx: &Context, transaction: &Transaction) -> bool {
-    cx.host.is_divided && is_open_everywhere(&Header::of(transaction).call)
+    cx.host.is_divided && is_open_everywhere(&transaction.call)
 }
 
-fn is_open_everywhere(call: &Submitted<'_>) -> bool {
-    call.kind == Kind::Switch || call.is_open() && call.long().is_none_or(|one| one.group().is_none())
+fn is_open_everywhere(call: &Submitted) -> bool {
+    call.is_switch() || call.is_open() && call.conditions().is_none_or(|one| one.group().is_none())
 }
 
 /// Warns of tables whose partitions the map does not know, if it can get no late rules.
@@ -106,13 +106,9 @@ impl Claiming {
         if !cx.host.is_divided {
             return Some(transaction);
         }
-        Claim::strip(&mut transaction.footprint);
-        let submitted = Header::of(&transaction).call;
-        if is_open_everywhere(&submitted) {
-            let ((claims, tries_from), thunk) = (
-                self.first_claims(cx, &transaction, &submitted, partition),
-                submitted.thunk,
-            );
+        if is_open_everywhere(&transaction.call) {
+            let (claims, tries_from) = self.first_claims(cx, &transaction, partition);
+            let thunk = transaction.call.thunk.clone();
             let call = ClaimedCall {
                 transaction,
                 thunk,
@@ -130,12 +126,12 @@ impl Claiming {
             self.due.push_back(request);
             return None;
         }
-        if Resolve::is(&transaction.thunk) {
+        if Resolve::is(&transaction.call.thunk) {
             transaction.footprint = transaction.footprint.read(Restoring::key());
             return Some(transaction);
         }
         // Built-in thunks are alike in all builds, and their records hold what they write.
-        if submitted.is_declared_by_program() {
+        if transaction.call.is_declared_by_program() {
             let (layout, mut chain) = (cx.host.layout(), None);
             if is_by_id(cx, transaction.id) == Some(true) {
                 layout.mark_home(&mut transaction);
@@ -158,19 +154,21 @@ impl Claiming {
         &mut self,
         cx: &Context,
         transaction: &Transaction,
-        submitted: &Submitted<'_>,
         partition: Option<u64>,
     ) -> (Claims, Option<Hlc>) {
-        let (map, registry, thunk) = (cx.host.layout().map(), &cx.registry, submitted.thunk.clone());
+        let (map, registry, thunk) = (cx.host.layout().map(), &cx.registry, transaction.call.thunk.clone());
         let (mut claims, history) = (Claims::default(), self.history.get(&thunk));
-        let tries_from = match submitted.wrapped() {
-            Some(wrapped) if !thunk.name.starts_with(MAINTENANCE_PREFIX) => {
-                let mut declared =
-                    wrapped.with_guards(registry.footprint(&thunk, &wrapped.arguments).unwrap_or_default());
+        let tries_from = match transaction.call.terms() {
+            Some(terms) if !thunk.name.starts_with(MAINTENANCE_PREFIX) => {
+                let mut declared = terms.with_guards(
+                    registry
+                        .footprint(&thunk, &transaction.call.arguments)
+                        .unwrap_or_default(),
+                );
                 declared.reads.retain(|key| !key.is_system());
-                let job = wrapped.keys.run().map(|run| run.id.job_key());
+                let job = terms.keys.run().map(|run| run.id.job_key());
                 claims.add(map, declared.write_all(job.clone()));
-                let mut named = registry.partitions((&thunk, &wrapped.arguments));
+                let mut named = registry.partitions((&thunk, &transaction.call.arguments));
                 let stays = history.is_some_and(|history| history.local_runs >= LOCAL_RUNS_MIN);
                 named.extend(partition.filter(|_| stays && named.is_empty()));
                 named.iter().for_each(|hash| claims.add_partition(map, *hash));
@@ -274,11 +272,14 @@ impl ClaimedCall {
         self.was_tried = true;
         let mut tried = self.transaction.clone();
         // The snapshot may be older than that of the stages, so their guards could fail.
-        if let Some(wrapped) = Header::of(&self.transaction).call.long().cloned() {
-            let stages = None;
-            tried.arguments = Wrapped { stages, ..wrapped }.encode();
-            stamp(&mut tried);
+        if let Some(terms) = self.transaction.call.conditions().cloned() {
+            tried.call = tried.call.with_terms(Terms { stages: None, ..terms });
         }
+        // A dry run names no build, since it runs on this node alone.
+        tried.header = Header {
+            rules: tried.header.rules,
+            ..Header::default()
+        };
         tried.footprint = Footprint::new();
         tried
     }

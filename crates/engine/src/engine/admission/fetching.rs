@@ -8,8 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::engine::context::Context;
-use plimsoll_core::groups::{Given, Note, Route};
-use plimsoll_core::record::Header;
+use plimsoll_core::groups::{Given, Note};
 use plimsoll_core::time::{Monotonic, Timestamp};
 use plimsoll_core::transaction::ThunkId;
 
@@ -44,9 +43,8 @@ impl Fetching {
             .iter()
             .filter(|(_, given)| matches!(given.note(), Some(Note::Asks(_) | Note::Answers { .. })));
         for transaction in fetches.filter_map(|(at, _)| cx.transaction_at(*at)) {
-            let footprint = &transaction.footprint;
-            if Route::runner(footprint).is_some_and(|runner| Route::is_link(footprint, runner)) {
-                self.on_fetch(Header::of(transaction).call.thunk, now);
+            if transaction.is_link() {
+                self.on_fetch(transaction.call.thunk.clone(), now);
             }
         }
     }

@@ -16,7 +16,6 @@ use crate::engine::quota::gate::Gate;
 use plimsoll_core::codec::decode_value;
 use plimsoll_core::groups::Route;
 use plimsoll_core::id::GroupId;
-use plimsoll_core::record::Header;
 use plimsoll_core::thunk::administer::Administer;
 use plimsoll_core::thunk::{Delete, DeleteRange, DeleteRanges, Operation, Operations, Resolve};
 use plimsoll_core::time::Monotonic;
@@ -145,7 +144,7 @@ impl<C> Resources<C> {
             return !self.is_full();
         }
         if self.is_log_full {
-            self.deletions_bytes += RECORD_BYTES + 2 * transaction.arguments.as_bytes().len();
+            self.deletions_bytes += RECORD_BYTES + 2 * transaction.call.arguments.as_bytes().len();
         }
         self.deletions_bytes <= LAST_DELETIONS_BYTES
     }
@@ -264,14 +263,14 @@ fn touches(cx: &Context, transaction: &Transaction, group: GroupId) -> bool {
 }
 
 fn only_deletes(transaction: &Transaction) -> bool {
-    let call = Header::of(transaction).call;
+    let call = &transaction.call;
     let thunk = &call.thunk;
     if *thunk == ThunkId::of::<Administer>() {
-        return matches!(decode_value(&call.arguments()), Ok(Administer::DeleteRows(_)));
+        return matches!(decode_value(&call.arguments), Ok(Administer::DeleteRows(_)));
     }
     if *thunk == ThunkId::of::<Operations>() {
         let writes = |operation: &Operation| matches!(operation, Operation::Write(_));
-        return decode_value(&call.arguments()).is_ok_and(|Operations { operations }| !operations.iter().any(writes));
+        return decode_value(&call.arguments).is_ok_and(|Operations { operations }| !operations.iter().any(writes));
     }
     [
         ThunkId::of::<Delete>(),
@@ -287,23 +286,15 @@ mod tests {
     use super::*;
     use crate::client::arguments;
     use plimsoll_core::id::TransactionId;
-    use plimsoll_core::thunk::{Keys, Put, Thunk, Wrapped};
+    use plimsoll_core::thunk::{Keys, Put, Submitted, Thunk};
     use plimsoll_core::transaction::Footprint;
 
     /// Whether a full disk admits this thunk, bare and as an open transaction.
     fn is_admitted<T: Thunk>(thunk: &T) -> [bool; 2] {
-        let bare = Transaction {
-            id: TransactionId::from_u128(1),
-            thunk: ThunkId::of::<T>(),
-            arguments: arguments(thunk).unwrap(),
-            footprint: Footprint::new(),
-        };
-        let open = Transaction {
-            thunk: Wrapped::id(),
-            arguments: Wrapped::new(bare.thunk.clone(), bare.arguments.clone(), Keys::Open).encode(),
-            ..bare.clone()
-        };
-        [&bare, &open].map(only_deletes)
+        let (thunk, arguments) = (ThunkId::of::<T>(), arguments(thunk).unwrap());
+        let bare = Submitted::bare(thunk.clone(), arguments.clone());
+        let open = Submitted::new(thunk, arguments, Keys::Open);
+        [bare, open].map(|call| only_deletes(&Transaction::new(TransactionId::from_u128(1), call, Footprint::new())))
     }
 
     #[test]

@@ -17,7 +17,6 @@ use plimsoll_core::groups::GroupSet;
 use plimsoll_core::id::{GroupId, RequestId};
 use plimsoll_core::key::Value;
 use plimsoll_core::limits::ID_AHEAD_MAX;
-use plimsoll_core::record::Header;
 use plimsoll_core::time::{Hlc, Monotonic};
 use plimsoll_core::transaction::{Abort, Outcome, Settlement, Transaction};
 use plimsoll_protocol::host::HostInput;
@@ -63,7 +62,7 @@ impl Retries {
             && is_by_id(cx, transaction.id) == Some(false)
             && (cx.active.is_some() || cx.origin.has_homes_without_runners())
             && last_switch(cx).is_none_or(may_predate)
-            && Header::of(transaction).call.is_declared_by_program()
+            && transaction.call.is_declared_by_program()
     }
 
     /// Begins the look-up for a call that is marked with the active build. It refuses the call
@@ -154,7 +153,7 @@ impl Retries {
             let LookUp {
                 request, transaction, ..
             } = self.0.remove(&inquiry)?;
-            let is_same_call = is_repetition(&Header::of(&transaction), content);
+            let is_same_call = is_repetition(&transaction, content);
             let taken = Outcome::Aborted(Abort::IdTaken { first: effective });
             let settlement = Settlement {
                 record: effective,

@@ -105,7 +105,7 @@ impl Watchdog {
         let is_held_up = self.is_held_up(now);
         if let Some((record, lasts)) = self.remarkable(now) {
             let transaction = cx.nodes().find_map(|(_, node)| node.transaction_at(record));
-            let (id, thunk) = transaction.map(|one| (one.id, one.submitted_thunk())).unzip();
+            let (id, thunk) = transaction.map(|one| (one.id, one.call.thunk.clone())).unzip();
             tracing::warn!(node = %cx.id(), ?id, ?thunk, ?lasts, "a transaction is taking long to evaluate and blocks those that may read its writes");
         }
         // A worker may be held up by the disk, for which the engine must not wait as well.

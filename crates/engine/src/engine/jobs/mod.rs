@@ -12,14 +12,13 @@ use std::time::Duration;
 
 use super::context::{Context, id_from_seed};
 use super::messages::{DiskRoom, Work};
-use crate::client::{NotSubmitted, admit, arguments};
+use crate::client::{NotSubmitted, admit, admit_submitted, arguments};
 use plimsoll_core::id::{GroupId, TransactionId};
 use plimsoll_core::key::Value;
 use plimsoll_core::limits::JOBS_IN_ROUND_MAX;
-use plimsoll_core::record::marks;
 use plimsoll_core::table::deletion::DeleteLater;
 use plimsoll_core::thunk::job::{BACKDATED, Failure, Job, MAINTENANCE_PREFIX, Run};
-use plimsoll_core::thunk::{Agenda, Collect, FootprintError, Keys, RunFailed, Thunk, Wrapped};
+use plimsoll_core::thunk::{Agenda, Collect, FootprintError, Keys, RunFailed, Submitted, Thunk};
 use plimsoll_core::time::{Hlc, Monotonic, Now};
 use plimsoll_core::transaction::{Abort, Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_protocol::{Refusal, Reply};
@@ -234,8 +233,10 @@ impl Jobs {
             let arguments = arguments(&Collect { keys, upto }).expect("an agenda is bounded");
             let mut admitted = admit(&cx.registry, id, ThunkId::of::<Collect>(), arguments);
             // L-5: the queue may name deleted keys that have another owner by now.
-            if let (Ok(Transaction { footprint, .. }), true) = (&mut admitted, cx.host.is_divided) {
-                *footprint = std::mem::take(footprint).read(marks::Mark::Home(group).key());
+            if cx.host.is_divided
+                && let Ok(transaction) = &mut admitted
+            {
+                transaction.header.placement.home = Some(group);
             }
             self.submit_builtin(admitted, now);
         }
@@ -293,7 +294,7 @@ impl Jobs {
                 arguments(&failed).expect("an error is short"),
             );
             let keys = keys_of_failure(cx, failed.run);
-            self.submit_builtin(admit_wrapped(cx, id_of(failed.run, true, time_ms), call, keys), now);
+            self.submit_builtin(admit_with_keys(cx, id_of(failed.run, true, time_ms), call, keys), now);
         }
     }
 
@@ -338,7 +339,7 @@ impl Jobs {
                 None => self.fail(&attempt, &Abort::Skipped, false),
             };
         }
-        match admit_wrapped(cx, id, (attempt.job.thunk(), attempt.job.arguments.clone()), keys) {
+        match admit_with_keys(cx, id, (attempt.job.thunk(), attempt.job.arguments.clone()), keys) {
             Ok(transaction) => self.submit(Some(Box::new(attempt)), transaction),
             Err(error) => {
                 let lacks_code = matches!(error, NotSubmitted::NoFootprint(FootprintError::UnknownThunk(_)));
@@ -396,14 +397,13 @@ fn keys_of_failure(cx: &Context, run: Run) -> Keys {
     }
 }
 
-fn admit_wrapped(
+fn admit_with_keys(
     cx: &Context,
     id: TransactionId,
     (thunk, arguments): (ThunkId, Value),
     keys: Keys,
 ) -> Result<Transaction, NotSubmitted> {
-    let wrapped = Wrapped::new(thunk, arguments, keys);
-    admit(&cx.registry, id, Wrapped::id(), wrapped.encode())
+    admit_submitted(&cx.registry, id, Submitted::new(thunk, arguments, keys))
 }
 
 /// Whether a run that has failed against its thunk's will waits for a better build. A recurring job

@@ -83,7 +83,7 @@ mod tests {
     fn records(place: usize, coordinator: u32, bytes: usize) -> LogEntry {
         let id = TransactionId::from_u128(place as u128);
         let (hlc, mut transaction) = (Hlc::from_bits(place as u64), resolve(id, id));
-        transaction.arguments = Value::new(vec![0; bytes]);
+        transaction.call.arguments = Value::new(vec![0; bytes]);
         LogEntry::Records {
             epoch: Epoch::FIRST,
             coordinator: NodeId::new(coordinator),

@@ -306,6 +306,7 @@ impl Drop for Ticket {
 mod tests {
     use super::*;
     use plimsoll_core::key::Value;
+    use plimsoll_core::record::Submitted;
     use plimsoll_core::thunk::Put;
     use plimsoll_core::time::WallTime;
     use plimsoll_core::transaction::ThunkId;
@@ -372,7 +373,7 @@ mod tests {
     fn a_new_client_waits_for_no_turn_unless_another_new_one_was_long() {
         let gate = Gate::new(2);
         gate.set_place(2, 3);
-        let intent = Intent::of(&ThunkId::of::<Put>(), &Value::new(vec![0; 100]));
+        let intent = Intent::of(&Submitted::bare(ThunkId::of::<Put>(), Value::new(vec![0; 100])));
         // Others are present, and the turn is another node's.
         let is_let_in = |now: Now, price: u64| {
             gate.note(None, now.monotonic);
@@ -392,7 +393,10 @@ mod tests {
         let gate = Gate::new(2);
         let answers = AnswerLedger::new(800);
         gate.count_answers(Arc::clone(&answers));
-        let (share, intent) = (Arc::default(), Intent::of(&ThunkId::of::<Put>(), &Value::default()));
+        let (share, intent) = (
+            Arc::default(),
+            Intent::of(&Submitted::bare(ThunkId::of::<Put>(), Value::default())),
+        );
         let now = at(0);
         let mut ticket = gate.enter_as(&share, &intent, now).unwrap();
         let held = ticket.end((0, true), 100, now.monotonic);

@@ -22,7 +22,6 @@ use std::time::Duration;
 
 use plimsoll_core::codec::decode_value;
 use plimsoll_core::id::TransactionId;
-use plimsoll_core::key::Value;
 use plimsoll_core::limits::{
     CLIENT_COST_PER_SECOND, CLIENT_OPEN_COST_MAX, CLIENT_RESERVATIONS_MAX, COSTLY_FROM, EVALUATION_COST_MAX, LONG_FROM,
     RECORD_BYTE_COST, RESERVATION_MAX,
@@ -70,9 +69,9 @@ pub struct Intent {
 }
 
 impl Intent {
-    /// The intent of a transaction of this thunk with these arguments, which may be invalid.
-    pub fn of(thunk: &ThunkId, arguments: &Value) -> Self {
-        let call = Submitted::parse(thunk, arguments);
+    /// The intent of a call, which may be invalid.
+    pub fn of(call: &Submitted) -> Self {
+        let (thunk, arguments) = (&call.thunk, &call.arguments);
         let (mut reserves, mut releases) = (None, call.holder());
         if *thunk.name == *Reserve::NAME
             && let Ok(reserve) = decode_value::<Reserve>(arguments)
@@ -84,8 +83,8 @@ impl Intent {
             }
         }
         Self {
-            thunk: call.thunk,
-            bytes: arguments.as_bytes().len(),
+            thunk: thunk.clone(),
+            bytes: call.bytes(),
             reserves,
             releases,
         }
@@ -248,7 +247,7 @@ impl Account {
     /// There are few thunks, and names are tested for equality much faster than they are ordered.
     fn usual_of(&mut self, thunk: &ThunkId) -> Option<&mut u64> {
         let mut all = self.usual.iter_mut();
-        let name = thunk.borrowed();
+        let name = thunk;
         all.find_map(|(known, usual)| name.is(known).then_some(usual))
     }
 }
@@ -271,6 +270,7 @@ fn time_to_pay(cost: u64) -> Duration {
 mod tests {
     use super::*;
     use crate::client;
+    use plimsoll_core::key::Value;
     use plimsoll_core::thunk::{Merge, Put};
 
     const GREATEST: u64 = EVALUATION_COST_MAX;
@@ -283,7 +283,7 @@ mod tests {
     }
 
     fn of<T: Thunk>(bytes: usize) -> Intent {
-        Intent::of(&ThunkId::of::<T>(), &Value::new(vec![0; bytes]))
+        Intent::of(&Submitted::bare(ThunkId::of::<T>(), Value::new(vec![0; bytes])))
     }
 
     fn at(ms: u64) -> Monotonic {
@@ -401,7 +401,7 @@ mod tests {
                 ranges: Vec::new(),
                 lasts_ms: 2_000,
             };
-            Intent::of(&thunk, &client::arguments(&reserve).unwrap())
+            Intent::of(&Submitted::bare(thunk.clone(), client::arguments(&reserve).unwrap()))
         };
         // No other client is present, and the reservations cost almost nothing.
         share.account().note(&thunk, 0);

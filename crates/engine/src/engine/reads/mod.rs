@@ -44,7 +44,7 @@ pub(crate) fn dry_run_request(
     mut transaction: Transaction,
     client: Option<Arc<Client>>,
 ) -> DryRunRequest {
-    stamp(&mut transaction);
+    stamp(&mut transaction, cx.level());
     let last_switch = cx.active.as_ref().map(|active| active.switches);
     DryRunRequest {
         transaction,

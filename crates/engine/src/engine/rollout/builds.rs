@@ -21,7 +21,6 @@ use plimsoll_core::id::NodeId;
 use plimsoll_core::maps::IntoMap;
 use plimsoll_core::quorum::majority;
 use plimsoll_core::record::Submitted;
-use plimsoll_core::record::marks::Marked;
 use plimsoll_core::record::stamp;
 use plimsoll_core::thunk::build::{self, Active, Build};
 use plimsoll_core::thunk::job::MAINTENANCE_PREFIX;
@@ -101,21 +100,20 @@ impl Builds {
 
     /// Puts a transaction under the rules of evaluation, and names the build that runs it.
     pub(crate) fn stamp(&self, cx: &Context, transaction: &mut Transaction) {
-        stamp(transaction);
-        Marked::take(&mut transaction.footprint);
-        let is_switch = build::is_switch(&transaction.thunk);
+        stamp(transaction, cx.level());
+        let is_switch = transaction.call.is_switch();
         let is_bound = is_switch || cx.active.is_some();
         if let Some(build) = cx.registry.build().or(cx.active_build())
             && (is_bound || cx.origin.marks_every_call())
-            && let call = Submitted::parse(&transaction.thunk, &transaction.arguments)
-            && (is_switch || call.is_of_program())
+            && (is_switch || transaction.call.is_of_program())
         {
             // Separately compiled members that cannot switch each run the call with their own code.
             let is_named =
                 is_bound || self.switch_at.is_some() || !cx.root.has_mixed_builds() || may_serve_alone(cx, build);
-            let build = is_named.then_some(build);
-            let content = cx.registry.content_by_name(&call).unwrap_or_else(|| call.content());
-            Marked { build, content }.put(&mut transaction.footprint);
+            let call = &transaction.call;
+            let content = cx.registry.content_by_name(call).unwrap_or_else(|| call.content());
+            transaction.header.build = is_named.then_some(build);
+            transaction.header.content = Some(content);
         }
     }
 
@@ -274,12 +272,10 @@ impl Builds {
         // The node's own declaration may still be waiting for its stamp.
         let all = cx.registry.ids();
         active.list_tables(all.filter(|thunk| thunk.name.starts_with(MAINTENANCE_PREFIX)));
-        Some(SwitchStep::Submit(Transaction {
-            id: cx.own_id(seed.as_flattened(), now),
-            thunk: build::switch(),
-            arguments: plain_value(&active),
-            footprint: Footprint::new().write(Active::key()),
-        }))
+        let id = cx.own_id(seed.as_flattened(), now);
+        let call = Submitted::bare(build::switch(), plain_value(&active));
+        let footprint = Footprint::new().write(Active::key());
+        Some(SwitchStep::Submit(Transaction::new(id, call, footprint)))
     }
 
     /// Tells the live members that have not applied the last switch of it.

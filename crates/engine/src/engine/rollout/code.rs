@@ -48,7 +48,7 @@ impl CodeWatch {
             return;
         }
         for (at, record) in &batch.records {
-            if let Some(last) = self.superseded.get_mut(&record.transaction.submitted_thunk()) {
+            if let Some(last) = self.superseded.get_mut(&record.transaction.call.thunk.clone()) {
                 *last = (last.0.max(at.hlc), now);
             }
         }

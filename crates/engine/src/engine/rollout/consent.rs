@@ -5,17 +5,16 @@ use std::collections::BTreeSet;
 use super::following::own_exposure;
 use crate::engine::context::Context;
 use crate::executor::StoredBound;
-use plimsoll_core::handoff::{Class, Voiding};
 use plimsoll_core::id::{GroupId, NodeId};
 use plimsoll_core::quorum::majority;
-use plimsoll_core::record::Trust;
+use plimsoll_core::record::{Trust, Voiding};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_protocol::node::Node;
 
 /// Whether the consent of the `asked` members suffices for records with this trust from `time` on.
 /// They must include every node that may have applied a result at once, and one of every majority
 /// that may have released a held one.
-pub(super) fn suffices(cx: &Context, asked: &[NodeId], (time, trust): (Hlc, Trust<'_>)) -> bool {
+pub(super) fn suffices(cx: &Context, asked: &[NodeId], (time, trust): (Hlc, &Trust)) -> bool {
     // Only the members of the root group answer a prepare.
     let is_unasked = |node: &&NodeId| !asked.contains(node) || !cx.root.membership().is_member(**node);
     let suffices_among = |members: &[NodeId]| {
@@ -62,7 +61,7 @@ pub(super) fn consents_to(cx: &Context, voiding: Voiding) -> bool {
     let may_run = match voiding {
         Voiding::From(_, class) => {
             let is_own = |(at, one)| voiding.covers(at, one) && cx.registry.foreign(one).is_none();
-            class == Class::of(own, Trust::All)
+            class.is(own, &Trust::All)
                 || cx.owners().any(|(_, node)| node.handed_out().any(is_own))
                 || own_exposure(cx).highest >= from
         }
@@ -72,16 +71,18 @@ pub(super) fn consents_to(cx: &Context, voiding: Voiding) -> bool {
 }
 
 /// The trust that all records of a voiding have, if this node can tell it.
-fn trust_of(cx: &Context, voiding: Voiding) -> Option<Trust<'_>> {
-    let trust_at = |at| cx.transaction_at(at).map(|one| Trust::of(&one.footprint));
-    match voiding {
-        Voiding::Record(at) => trust_at(at),
-        Voiding::From(_, Class::Held(group, _)) => Some(Trust::Nobody(group)),
-        Voiding::From(_, class) => {
-            let mut awaited = cx.applied.awaited.values();
-            awaited.find_map(|(at, build)| trust_at(*at).filter(|trust| Class::of(*build, *trust) == class))
-        }
+fn trust_of(cx: &Context, voiding: Voiding) -> Option<Trust> {
+    let trust_at = |at| cx.transaction_at(at).map(|one| &one.header.trust);
+    let class = match voiding {
+        Voiding::Record(at) => return trust_at(at).cloned(),
+        Voiding::From(_, class) => class,
+    };
+    if let Some(group) = class.held_by() {
+        return Some(Trust::Nobody(group));
     }
+    // The class has only a hash of the members, so a record of it must be at hand.
+    let mut awaited = cx.applied.awaited.values();
+    awaited.find_map(|(at, build)| trust_at(*at).filter(|trust| class.is(*build, trust)).cloned())
 }
 
 fn runs_here(cx: &Context, at: Timestamp) -> bool {

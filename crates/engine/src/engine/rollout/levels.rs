@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use crate::engine::context::Context;
+use plimsoll_core::record::Encoding;
 use plimsoll_core::thunk::Level;
 use plimsoll_core::time::{Monotonic, Now};
 use plimsoll_core::transaction::{Outcome, Transaction};
-use plimsoll_protocol::Reply;
+use plimsoll_protocol::{LogEntry, Reply};
+use plimsoll_store::StoreError;
 
 /// The pause between two attempts.
 const RAISE_AGAIN: Duration = Duration::from_millis(100);
@@ -15,6 +17,8 @@ const RAISE_AGAIN: Duration = Duration::from_millis(100);
 pub(crate) struct Levels {
     raise_at: Monotonic,
     is_raising: bool,
+    /// The latest encoding for which this process has made its data directory fit.
+    prepared: Encoding,
 }
 
 impl Levels {
@@ -41,5 +45,21 @@ impl Levels {
             cx.pipeline.notes().raise_level(level);
             cx.findings.raise_to(level);
         }
+    }
+
+    /// Raises the format of the data directory before its log gets these entries. A peer that has
+    /// learnt of a level first may send what an earlier release cannot read, and that release must
+    /// refuse the directory rather than take the log for damaged.
+    #[inline]
+    pub(crate) fn prepare_for(&mut self, cx: &Context, entries: &[LogEntry]) -> Result<(), StoreError> {
+        if self.prepared == Encoding::at(Level::CURRENT) {
+            return Ok(());
+        }
+        let needed = entries.iter().map(LogEntry::encoding).max().unwrap_or_default();
+        if needed > self.prepared {
+            cx.pipeline.notes().try_raise_level(needed.level())?;
+            self.prepared = needed;
+        }
+        Ok(())
     }
 }

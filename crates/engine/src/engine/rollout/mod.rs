@@ -125,7 +125,7 @@ impl<C> Deploys<C> {
         self.builds.trusting.review(cx, now.monotonic);
         self.builds.takeover.tend(cx, now, effects);
         let switch = self.builds.next_switch(cx, build, now);
-        let voiding = self.voids.tend(cx, &self.following, now, effects);
+        let voiding = self.voids.poll(cx, &self.following, now, effects);
         let poison = self.poison.tend(cx, &mut self.following, now, effects);
         let voiding = voiding.or_else(|| self.voids.propose_skip(cx, poison?, now.monotonic));
         self.builds.announce(cx, now, effects);

@@ -12,7 +12,6 @@ use crate::engine::messages::Effect;
 use crate::engine::peer::DeployMessage;
 use plimsoll_core::id::{GroupId, NodeId};
 use plimsoll_core::maps::IntoMap;
-use plimsoll_core::record::Header;
 use plimsoll_core::thunk::build::Build;
 use plimsoll_core::time::{Monotonic, Now, Timestamp};
 use plimsoll_protocol::node::Node;
@@ -81,10 +80,10 @@ impl Poison {
 fn own_stops(cx: &Context) -> impl Iterator<Item = (GroupId, (Timestamp, Build))> {
     cx.owners().filter_map(|(group, node)| {
         let at = node.stands_before()?.at;
-        let header = Header::of(node.transaction_at(at)?);
-        let is_call = header.call.is_of_program() && cx.runs_in(group, at, header.transaction);
+        let transaction = node.transaction_at(at)?;
+        let is_call = transaction.call.is_of_program() && cx.runs_in(group, at, transaction);
         let is_deadly = is_call && cx.pipeline.notes().has_stopped_at(at);
-        Some((group, (at, header.build().filter(|_| is_deadly)?)))
+        Some((group, (at, transaction.header.build.filter(|_| is_deadly)?)))
     })
 }
 
@@ -93,7 +92,7 @@ fn own_stops(cx: &Context) -> impl Iterator<Item = (GroupId, (Timestamp, Build))
 pub(super) fn pardon_slow_records(cx: &mut Context) {
     let has_ended_elsewhere = |(_, node): (GroupId, &Node)| {
         let at = node.stands_before().filter(|stop| stop.is_registered)?.at;
-        let is_copied = Build::of(node.transaction_at(at)?).is_some();
+        let is_copied = node.transaction_at(at)?.header.build.is_some();
         let was_slow = !is_copied && !cx.pipeline.notes().has_crashed_in(at);
         (was_slow && node.others_evaluated() >= Some(at.hlc)).then_some(at)
     };

@@ -34,7 +34,7 @@ impl Trusting {
         let is_absent = |member: &NodeId| self.leaving.contains_key(member) || !cx.can_evaluate(*member, now);
         let absent = cx.root.all_members().into_iter().filter(is_absent);
         let trusted = Trusted {
-            absent: Vec::from_iter(absent.map(|node| node.number().to_be_bytes())),
+            absent: Vec::from_iter(absent).into(),
             without_majority: self.groups_without_majority(cx, own, now),
             awaited: self.awaited_groups(cx, now),
         };

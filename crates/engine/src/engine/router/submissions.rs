@@ -63,7 +63,7 @@ impl<C: Caller> Engine<C> {
         // With groups the host chooses, each time that it issues the transaction.
         let host = &self.cx.host;
         if !host.trusted.are_all() && !host.is_divided {
-            host.trusted.by(Some(GroupId::ROOT)).give_to(&mut transaction);
+            host.trusted.apply_to(&mut transaction, Some(GroupId::ROOT));
         }
         Some(protocol::Input::Submit { request, transaction })
     }

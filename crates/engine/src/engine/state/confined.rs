@@ -42,7 +42,7 @@ impl View for Confined<'_> {
     }
 
     fn get(&self, key: &Key) -> Option<Versioned> {
-        if may_read(&self.client.scope, key) || Reservations::is_open_to_all(key) {
+        if may_read(&self.client.scope, key) || Reservations::is_under(key) {
             return self.whole.get(key);
         }
         self.beyond.get_or_init(|| format!("key {key}"));

@@ -7,7 +7,6 @@ use super::confined::Confined;
 use crate::engine::call::Tried;
 use crate::executor::DryRun;
 use plimsoll_core::id::NodeId;
-use plimsoll_core::record::Header;
 use plimsoll_core::role::Client;
 use plimsoll_core::thunk::build::Active;
 use plimsoll_core::thunk::{Registry, View};
@@ -45,15 +44,15 @@ impl DryRunRequest {
         view: &dyn View,
     ) -> Result<Tried, Refusal> {
         let run = |view| registry.try_out(&self.transaction, now, view).map(DryRun::from).ok();
-        let thunk = Header::of(&self.transaction).call;
+        let call = &self.transaction.call;
         // Declared keys were compared with the scope before the call came here.
-        let is_open = registry.is_query(&thunk.thunk) || registry.finds_keys(&thunk.thunk);
+        let is_open = registry.is_query(&call.thunk) || registry.finds_keys(&call.thunk);
         let client = self.client.as_deref();
         let limited = client.filter(|client| is_open && !client.scope.keys.is_empty());
         let confined = limited.map(|client| Confined::new(view, client));
         let tried = run(confined.as_ref().map_or(view, |confined| confined));
         // Admission has checked the build, but a switch may have come before the snapshot.
-        if thunk.is_of_program() && !view.is_abandoned() && !is_active(registry, view, self.reads_before_switch) {
+        if call.is_of_program() && !view.is_abandoned() && !is_active(registry, view, self.reads_before_switch) {
             return Err(Refusal::Behind { node });
         }
         confined.map_or(Ok(()), Confined::check).map(|()| tried)

@@ -28,7 +28,6 @@ use plimsoll_core::groups::{Given, Layout};
 use plimsoll_core::handoff::{Batch, Reach};
 use plimsoll_core::id::{GroupId, NodeId};
 use plimsoll_core::query::Query;
-use plimsoll_core::record::Trust;
 use plimsoll_core::thunk::Registry;
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Record, Settlement, Transaction};
@@ -193,7 +192,7 @@ impl Pipeline {
     /// When the result of a record may be applied and told.
     #[inline]
     pub(crate) fn release_of(&self, group: GroupId, at: Timestamp, transaction: &Transaction) -> Release {
-        let trust = Trust::of(&transaction.footprint);
+        let trust = &transaction.header.trust;
         if self.node.is_none_or(|node| trust.includes(node)) || self.is_released(group, at) {
             return Release::AtOnce;
         }

@@ -167,12 +167,12 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
         request: &DryRunRequest,
     ) -> Result<Result<Tried, Refusal>, SnapshotError> {
         let transaction = &request.transaction;
-        if Resolve::is(&transaction.thunk) {
+        if Resolve::is(&transaction.call.thunk) {
             // This thunk looks only at outcomes, which no view shows.
             let tried = self.shared.look(|state| state.dry_run(transaction, self.at.hlc))?;
             return Ok(Ok(tried.ok()));
         }
-        if registry.is_query(&transaction.thunk) {
+        if registry.is_query(&transaction.call.thunk) {
             self.for_function();
         }
         self.checked(request.run((node, registry), self.at, self))
@@ -194,9 +194,9 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
 /// finds its keys, or it reads outcomes.
 pub(crate) fn read_by_dry_run(transaction: &Transaction, registry: &Registry) -> Option<Query> {
     let Footprint { reads, ranges, writes } = &transaction.footprint;
-    let is_declared = !registry.finds_keys(&transaction.submitted_thunk())
-        && !Resolve::is(&transaction.thunk)
-        && !registry.is_query(&transaction.thunk);
+    let is_declared = !registry.finds_keys(&transaction.call.thunk.clone())
+        && !Resolve::is(&transaction.call.thunk)
+        && !registry.is_query(&transaction.call.thunk);
     is_declared.then(|| Query {
         keys: [&reads[..], writes].concat(),
         ranges: ranges

@@ -15,11 +15,11 @@ use crate::engine::call::{Page, Tried};
 use crate::executor::{DryRun, is_readable};
 use crate::replica::ReplicaState;
 use plimsoll_core::groups::GroupMap;
+use plimsoll_core::groups::keys::copy_of;
 use plimsoll_core::id::{Epoch, GroupId, NodeId};
 use plimsoll_core::key::{Direction, Key, KeyRange, Value};
 use plimsoll_core::limits::{CONTRIBUTION_BYTES_MAX, ENTRY_BYTES, EVALUATION_COST_MAX, KEY_BYTES_MAX};
 use plimsoll_core::query::{Query, Scan};
-use plimsoll_core::record::marks::copy_of;
 use plimsoll_core::thunk::build::Active;
 use plimsoll_core::thunk::{Portion, Registry, View};
 use plimsoll_core::time::{Hlc, Timestamp};
@@ -111,7 +111,7 @@ impl Trial {
         let too_large = |what, limit| {
             let what = format!(
                 "a dry run of thunk {} over groups on several nodes {what}",
-                self.request.transaction.submitted_thunk()
+                self.request.transaction.call.thunk.clone()
             );
             Err(Refusal::TooLarge { what, limit })
         };

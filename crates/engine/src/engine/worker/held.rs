@@ -19,11 +19,10 @@ use crate::executor::{Case, Decision, Journal, Release, SerialExecutor, Source, 
 use crate::replica::ReplicaState;
 use plimsoll_core::id::{GroupId, TransactionId};
 use plimsoll_core::key::{Direction, Key, KeyRange, Value};
-use plimsoll_core::record::marks::Mark;
-use plimsoll_core::record::{Header, Trust};
+use plimsoll_core::record::Trust;
 use plimsoll_core::thunk::{Effects, Portion, View, restore};
 use plimsoll_core::time::{Hlc, Timestamp};
-use plimsoll_core::transaction::{Record, Versioned};
+use plimsoll_core::transaction::{Record, Transaction, Versioned};
 use plimsoll_store::History;
 
 /// What a held result takes in memory besides its keys and values.
@@ -80,26 +79,27 @@ impl Held {
         let (executor, journal, bytes_max) = (state.executor(), pipeline.journal(), pipeline.ahead_bytes());
         let (group, mut computed) = (shared.id, Vec::new());
         for (&(at, ref record), upto) in records {
-            let (transaction, header) = (&record.transaction, &Header::of(&record.transaction));
+            let transaction = &record.transaction;
             let mut case = None;
             if group != GroupId::ROOT {
                 case = pipeline.ask_partners(group, |all| all.case_to_run(at, transaction));
-                if case.is_none() || header.build().is_none() {
+                if case.is_none() || transaction.header.build.is_none() {
                     self.opaque = self.opaque.max(Some(at));
                     continue;
                 }
             }
-            if self.bytes >= bytes_max || !self.admits((at, header), group, journal) {
+            if self.bytes >= bytes_max || !self.admits((at, transaction), group, journal) {
                 break;
             }
             // Its id may depend on the chain, which is not applied, so `effects_of` checks that.
-            let Decision::Held(source) = executor.decide_after_id(at, header, journal, Release::AfterMajority) else {
+            let Decision::Held(source) = executor.decide_after_id(at, transaction, journal, Release::AfterMajority)
+            else {
                 break;
             };
             let effects = match source {
                 // No thunk of this node runs over the writes of another build.
                 Source::Journal(_) if executor.registry().foreign(transaction).is_some() => None,
-                source => match self.effects_of((shared, executor), (at, header), source, upto, case.as_mut()) {
+                source => match self.effects_of((shared, executor), (at, transaction), source, upto, case.as_mut()) {
                     None => break,
                     effects => effects,
                 },
@@ -124,24 +124,23 @@ impl Held {
     fn effects_of<S: ReplicaState>(
         &self,
         (shared, executor): (&Shared<S>, &SerialExecutor<S::Versions>),
-        (at, header): (Timestamp, &Header<'_>),
+        (at, transaction): (Timestamp, &Transaction),
         source: Source,
         upto: Hlc,
         case: Option<&mut Case>,
     ) -> Option<Effects> {
-        let transaction = header.transaction;
         let is_poison = || shared.pipeline().notes().deadly().any(|poison| poison == at);
         let effects_over = |view: &dyn View| match source {
             Source::Journal(effects) => Some(effects),
             Source::Thunk if lacking(executor.registry(), transaction).is_some() || is_poison() => None,
             // The chain may have results of the record's own build, whose writes it does not keep.
             Source::StandIn if !self.chain.is_empty() => None,
-            Source::Thunk | Source::StandIn => run(shared, executor, (at, header), upto, view),
+            Source::Thunk | Source::StandIn => run(shared, executor, (at, transaction), upto, view),
         };
         let with_held = WithHeld(&executor.view(at), &self.written);
         let sees_all = self.opaque.is_none() && !self.ids.contains(&transaction.id);
         let Some(case) = case else {
-            return (sees_all && executor.compute_without_thunk(at, header).is_none())
+            return (sees_all && executor.compute_without_thunk(at, transaction).is_none())
                 .then(|| effects_over(&with_held))?;
         };
         let (ahead, mut effects) = (Snapshot::of_record(shared, at), None);
@@ -160,11 +159,11 @@ impl Held {
     }
 
     /// Whether a record may follow the chain.
-    fn admits(&self, (at, header): (Timestamp, &Header<'_>), group: GroupId, journal: &Journal) -> bool {
+    fn admits(&self, (at, transaction): (Timestamp, &Transaction), group: GroupId, journal: &Journal) -> bool {
         let Some(last) = self.chain.back() else { return true };
-        let before = Header::of(&last.record.transaction);
-        [&before, header].iter().all(|one| one.trust() == Trust::Nobody(group))
-            && before.build() == header.build()
+        let (before, header) = (&last.record.transaction.header, &transaction.header);
+        [before, header].iter().all(|one| one.trust == Trust::Nobody(group))
+            && before.build == header.build
             // A voiding ends with its epoch, so later records must not rest on what it has taken,
             // nor on the record for whose removal it prepares.
             && !journal.has_voiding_between(last.at, at)
@@ -183,7 +182,7 @@ impl Held {
             keys: Vec::new(),
             bytes: LINK_BYTES,
         };
-        let mut is_opaque = Mark::Everywhere.is_in(&record.transaction.footprint);
+        let mut is_opaque = record.transaction.header.placement.is_everywhere;
         link.bytes += effects.as_ref().map_or(0, |effects| effects.cost as usize);
         for (key, value) in effects.into_iter().flat_map(|effects| effects.writes) {
             is_opaque |= key.is_system() || restore::may_move_fence(&key);
@@ -204,7 +203,7 @@ impl Held {
 pub(super) fn run<S: ReplicaState>(
     shared: &Shared<S>,
     executor: &SerialExecutor<S::Versions>,
-    (at, header): (Timestamp, &Header<'_>),
+    (at, transaction): (Timestamp, &Transaction),
     upto: Hlc,
     view: &dyn View,
 ) -> Option<Effects> {
@@ -213,7 +212,7 @@ pub(super) fn run<S: ReplicaState>(
     // Only a stand-in can lack the thunk here.
     let effects = executor
         .registry()
-        .evaluate_parsed(header, at, view)
+        .evaluate(transaction, at, view)
         .unwrap_or_else(|_| Effects::void());
     (executor.versions().failure().is_none() && !view.is_abandoned()).then_some(effects)
 }

@@ -16,7 +16,6 @@ use crate::executor::{Computed, Decision, Release, Source};
 use crate::replica::ReplicaState;
 use plimsoll_core::id::GroupId;
 use plimsoll_core::key::{Direction, Key, KeyRange};
-use plimsoll_core::record::Header;
 use plimsoll_core::thunk::View;
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Footprint, Versioned};
@@ -74,13 +73,12 @@ pub(crate) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, 
     }
     let (mut case, journal) = (task.case.take(), shared.pipeline().journal());
     let (at, transaction) = (task.at, &task.record.transaction);
-    let header = &Header::of(transaction);
     // A failure shows only while the state stays locked.
     let has_failed = Cell::new(false);
     let is_failed = |state: &S| state.executor().versions().failure().is_some();
     let decide = || {
         shared.look(|state| {
-            let decision = state.executor().decide(at, header, journal, release);
+            let decision = state.executor().decide(at, transaction, journal, release);
             has_failed.set(is_failed(state));
             decision
         })
@@ -90,7 +88,7 @@ pub(crate) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, 
         let whole = case.as_ref().map(|case| case.view(transaction, &own));
         let view: &dyn View = whole.as_ref().map_or(&own, |whole| whole);
         if let Decision::Ready(Source::Thunk) = decide()
-            && let Ok(effects) = task.registry.evaluate_parsed(&Header::tentative(transaction), at, view)
+            && let Ok(effects) = task.registry.evaluate_tentatively(transaction, at, view)
         {
             speculation.end(effects);
         }
@@ -107,7 +105,7 @@ pub(crate) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, 
         Decision::Discarded(effects) | Decision::Ready(Source::Journal(effects)) => Some(effects),
         Decision::Ready(Source::Thunk) => {
             announce();
-            let effects = task.registry.evaluate_parsed(header, at, view).ok()?;
+            let effects = task.registry.evaluate(transaction, at, view).ok()?;
             if view.is_abandoned() || !is_sound() || !task.is_current() {
                 return None;
             }
@@ -129,13 +127,16 @@ pub(crate) fn evaluate<S: ReplicaState>(shared: &Shared<S>, mut task: Task<'_>, 
                 if is_held {
                     return None;
                 }
-                let decision = shared.read().executor().decide_after_id(at, header, journal, release);
+                let decision = shared
+                    .read()
+                    .executor()
+                    .decide_after_id(at, transaction, journal, release);
                 effects_of(decision, view)
             })
         }
         None => match decide() {
             Decision::Settled(computed) => Some(computed),
-            decision => effects_of(decision, &own).map(|effects| Computed::of_effects(at, header, effects)),
+            decision => effects_of(decision, &own).map(|effects| Computed::of_effects(at, transaction, effects)),
         },
     };
     if is_sound() {

@@ -16,6 +16,7 @@ mod moves;
 pub(super) mod prefetch;
 mod pressure;
 mod replica;
+mod turn;
 
 pub use moves::GroupStores;
 

@@ -12,10 +12,10 @@ use crate::engine::state::shared::Shared;
 use crate::executor::{Decision, Release, Source};
 use crate::replica::ReplicaState;
 use plimsoll_core::groups::GroupMap;
+use plimsoll_core::groups::keys::copy_of;
 use plimsoll_core::id::GroupId;
 use plimsoll_core::key::{Direction, Key, KeyRange, Value};
-use plimsoll_core::record::marks::copy_of;
-use plimsoll_core::record::{Header, Route};
+use plimsoll_core::record::Route;
 use plimsoll_core::thunk::unwind::catch;
 use plimsoll_core::thunk::{Level, View};
 use plimsoll_core::time::{Hlc, Timestamp};
@@ -60,11 +60,13 @@ fn prefetch<S: ReplicaState>(root: &Arc<Shared<S>>) {
         if map.is_some_and(|map| !Route::stays_in(&record.transaction, group, map)) {
             continue;
         }
-        let header = &Header::tentative(&record.transaction);
+        let transaction = &record.transaction;
         // A record that will not run in its turn may be one that crashes the process.
         let will_run = |state: &S| {
             // Nothing of this run is applied, so it does not matter whether the result is held.
-            let decision = state.executor().decide(at, header, pipeline.journal(), Release::AtOnce);
+            let decision = state
+                .executor()
+                .decide(at, transaction, pipeline.journal(), Release::AtOnce);
             matches!(decision, Decision::Ready(Source::Thunk))
         };
         // The thunk of another build never runs here, which saves the look-up of its id.
@@ -81,7 +83,7 @@ fn prefetch<S: ReplicaState>(root: &Arc<Shared<S>>) {
                     snapshot,
                     is_abandoned: Cell::new(false),
                 };
-                drop(catch(|| registry.evaluate_parsed(header, at, &view)));
+                drop(catch(|| registry.evaluate_tentatively(transaction, at, &view)));
             }
         }
     }

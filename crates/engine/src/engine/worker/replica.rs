@@ -5,8 +5,8 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::held::{self, Held};
-use super::helper;
+use super::held::Held;
+use super::turn::{Stall, Wait, next_of};
 use crate::engine::state::pages::part_of;
 use crate::engine::state::pieces::Pieces;
 use crate::engine::state::published::Publisher;
@@ -14,16 +14,15 @@ use crate::engine::state::shared::Shared;
 
 use super::credit::Credit;
 use crate::engine::messages::{Done, Dump, Prices, Question, Task};
-use crate::executor::{BatchRun, Computed, Decision, Journal, Pager, Partners, Release, Source, Turn, lacking};
+use crate::executor::{BatchRun, Computed, Pager, Partners};
 use crate::replica::{Recent, ReplicaState};
+use plimsoll_core::groups::keys::copy_of;
 use plimsoll_core::groups::{Given, GroupBug, Route};
 use plimsoll_core::handoff::{Batch, Evaluated};
 use plimsoll_core::id::{GroupId, NodeId};
 use plimsoll_core::key::Key;
 use plimsoll_core::limits::{DIGEST_INTERVAL, READS_WAITING_MAX};
 use plimsoll_core::query::Query;
-use plimsoll_core::record::Header;
-use plimsoll_core::record::marks::copy_of;
 use plimsoll_core::thunk::build::Build;
 use plimsoll_core::thunk::job::Outlook;
 use plimsoll_core::thunk::{Restoring, View};
@@ -67,14 +66,6 @@ pub(super) struct Replica<S> {
     pub(super) has_records: bool,
     pieces: Pieces,
     pub(super) healing: Healing,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Wait {
-    /// The result of another build.
-    Result(Build),
-    /// A majority that has its result.
-    Majority,
 }
 
 /// How a replica stands with damage.
@@ -300,41 +291,70 @@ impl<S: ReplicaState> Replica<S> {
         self.shared.read().on_disk().is_some_and(|state| state.is_unusable())
     }
 
-    /// Evaluates and applies the record at `at` in a batch up to `upto`, unless it has to wait.
+    /// Evaluates and applies the record at `at` in a batch up to `upto`. Returns whether it is
+    /// applied.
     fn apply_next(&mut self, run: &mut BatchRun<'_>, (at, upto): (Timestamp, Hlc), credit: &mut Credit) -> bool {
-        let (shared, healing) = (&self.shared, &mut self.healing);
-        let next = match healing.unapplied.take() {
+        assert_eq!(run.upcoming(), Some(at), "records are applied in their order");
+        assert!(
+            self.healing.blocked.is_none(),
+            "no record passes one that has met damage"
+        );
+        self.wait = None;
+        let next = match self.healing.unapplied.take() {
+            // Its thunk has run before the damage showed, and partners may have its result.
             Some(computed) => {
-                shared.pipeline().return_to(shared.id, at);
+                self.shared.pipeline().return_to(self.shared.id, at);
                 run.pass();
-                Some(computed)
+                Ok(computed)
             }
-            None => next_of(shared, run, upto, (&mut self.wait, &mut healing.blocked)),
+            None => next_of(&self.shared, run, upto),
         };
-        if let Some(computed) = next {
-            let mut state = shared.write();
-            let can_apply = |state: &mut S| state.on_disk_mut().is_none_or(|state| state.can_apply(&computed));
-            let known = hurry::from_memory(|| can_apply(&mut state));
-            if known.is_none() {
-                // Readers go on while the worker waits for what it is about to change.
-                drop(state);
-                shared
-                    .read()
-                    .on_disk()
-                    .inspect(|state| state.executor().rehearse(&computed));
-                state = shared.write();
-            }
-            if known.unwrap_or_else(|| can_apply(&mut state)) {
-                credit.apply(&mut *state, run, computed);
-                return true;
-            }
-            run.step_back();
-            (healing.blocked, healing.unapplied) = (Some(at), Some(computed));
-        }
-        if healing.blocked.is_some() {
-            shared.pipeline().suspend(shared.id, at, healing.unapplied.is_some());
+        match next {
+            Ok(computed) => match self.apply(run, computed, credit) {
+                Ok(()) => return true,
+                Err(computed) => {
+                    run.step_back();
+                    self.healing.unapplied = Some(*computed);
+                    self.suspend_at(at);
+                }
+            },
+            Err(Stall::Damaged) => self.suspend_at(at),
+            Err(Stall::Waits(wait)) => self.wait = Some((at, wait)),
+            Err(Stall::AwaitsPartners | Stall::Stopped) => {}
         }
         false
+    }
+
+    /// Applies a result, or gives it back if a row that it changes lies in a damaged block.
+    #[inline]
+    fn apply(&self, run: &mut BatchRun<'_>, computed: Computed, credit: &mut Credit) -> Result<(), Box<Computed>> {
+        let can_apply = |state: &mut S| state.on_disk_mut().is_none_or(|state| state.can_apply(&computed));
+        let mut state = self.shared.write();
+        let is_intact = match hurry::from_memory(|| can_apply(&mut state)) {
+            Some(is_intact) => is_intact,
+            None => {
+                // Some of those rows are not cached. They are read under the shared lock first, so
+                // that readers go on while the worker waits for the disk.
+                drop(state);
+                if let Some(state) = self.shared.read().on_disk() {
+                    state.executor().rehearse(&computed);
+                }
+                state = self.shared.write();
+                can_apply(&mut state)
+            }
+        };
+        if !is_intact {
+            return Err(Box::new(computed));
+        }
+        credit.apply(&mut *state, run, computed);
+        Ok(())
+    }
+
+    /// Stops evaluation at a record that has met damage, until that is repaired.
+    fn suspend_at(&mut self, at: Timestamp) {
+        self.healing.blocked = Some(at);
+        let has_result = self.healing.unapplied.is_some();
+        self.shared.pipeline().suspend(self.shared.id, at, has_result);
     }
 
     /// Voids a batch that was handed out before the engine knew that evaluation has stopped. One
@@ -467,159 +487,4 @@ impl<S: ReplicaState> Replica<S> {
     pub(super) fn is_idle(&self) -> bool {
         self.backlog.is_empty() && self.stands_before.is_none() && !self.is_quarantined && !self.is_unusable()
     }
-}
-
-/// The result of the next record of a batch up to `upto`; `None` if the record waits, or if
-/// evaluation stops. While a helper evaluates the record, the worker does the work of a helper.
-fn next_of<S: ReplicaState>(
-    shared: &Shared<S>,
-    run: &mut BatchRun<'_>,
-    upto: Hlc,
-    (wait, blocked): (&mut Option<(Timestamp, Wait)>, &mut Option<Timestamp>),
-) -> Option<Computed> {
-    *wait = None;
-    let (group, pipeline, at) = (shared.id, shared.pipeline(), run.upcoming()?);
-    // Any other group decides within its attempt, once the id's home has let the record pass.
-    if group == GroupId::ROOT && !begin_in_root(shared, run, upto, wait) {
-        return None;
-    }
-    let (speculation, case) = loop {
-        match pipeline.come_to(group, at, run) {
-            (Turn::Open, speculation, case) => break (speculation, case),
-            (Turn::Evaluated(computed), ..) => {
-                run.pass();
-                return Some(*computed);
-            }
-            (Turn::Running, ..) => {
-                while let Some(task) = pipeline.await_turn(group, at) {
-                    pipeline.notes().begin_ahead(task.upto);
-                    helper::evaluate(shared, task, || {});
-                }
-            }
-        }
-    };
-    let state = shared.read();
-    let executor = state.executor();
-    let adopt = |view: &dyn View| {
-        let adopted = speculation.as_ref()?.adopt(at, view);
-        pipeline.judge(group, adopted.is_some());
-        adopted
-    };
-    let computed = match case {
-        None => {
-            let computed = executor.compute_unless(run, adopt);
-            *blocked = run.upcoming().filter(|_| computed.is_none());
-            computed
-        }
-        Some(mut case) => {
-            executor.fetch_ahead(run);
-            let (transaction, own) = (&run.upcoming_record()?.transaction, executor.view(case.reads_at()));
-            let may_adopt = speculation.is_some() && case.is_local();
-            case.look_up(transaction, executor);
-            let result = case.attempt(transaction, &own, |view| {
-                let header = &Header::of(transaction);
-                let journal = pipeline.journal();
-                let release = pipeline.release_of(group, at, transaction);
-                let decision = match executor.decide_after_id(at, header, journal, release) {
-                    Decision::Awaited(build) => {
-                        *wait = Some((at, Wait::Result(build)));
-                        return None;
-                    }
-                    Decision::Held(source) => {
-                        // Only this attempt can ask other groups for the rows that the thunk
-                        // fetches.
-                        if let Source::Thunk | Source::StandIn = source {
-                            let effects = held::run(shared, executor, (at, header), upto, view)?;
-                            journal.adopt([(at, Journal::result_of(&effects))]);
-                        }
-                        *wait = Some((at, Wait::Majority));
-                        return None;
-                    }
-                    decision => decision,
-                };
-                let mut notes = pipeline.notes();
-                notes.spare_if(at, || decision.has_result());
-                notes.begin_record((at, group), upto);
-                drop(notes);
-                let known = || may_adopt.then(|| adopt(&own))?;
-                let effects = executor.effects(decision, (at, header), journal, view, known);
-                Some(effects.expect("a group stops before a record whose code is not declared"))
-            });
-            let result = executor
-                .unless_failed(result)
-                .inspect_err(|_| *blocked = Some(at))
-                .ok()?;
-            pipeline.conclude((group, at), *case, result.as_ref().ok_or_else(|| speculation.clone()));
-            Some(result?).inspect(|_| run.pass())
-        }
-    };
-    // The id alone may have decided the outcome.
-    speculation.iter().for_each(|unused| unused.abandon());
-    computed
-}
-
-/// Writes the crash marker for the root group's next record. Returns `false` instead if the record
-/// has to `wait`, or if evaluation stops before it.
-#[inline]
-fn begin_in_root<S: ReplicaState>(
-    shared: &Shared<S>,
-    run: &mut BatchRun<'_>,
-    upto: Hlc,
-    wait: &mut Option<(Timestamp, Wait)>,
-) -> bool {
-    let pipeline = shared.pipeline();
-    let journal = pipeline.journal();
-    let state = shared.read();
-    let executor = state.executor();
-    let at = run.upcoming().expect("a record is in turn");
-    let transaction = &run.upcoming_record().expect("a record is in turn").transaction;
-    let release = pipeline.release_of(GroupId::ROOT, at, transaction);
-
-    // The usual record cannot wait, so it is decided only once, by the thread that evaluates it.
-    let may_wait = release == Release::AfterMajority || executor.registry().foreign(transaction).is_some();
-    let mut is_held = false;
-    if may_wait {
-        match executor.decide(at, &Header::of(transaction), journal, release) {
-            // The look-up of the id has failed, so the record may be settled after all. Whoever
-            // evaluates or holds it meets the damage too, and has it repaired.
-            Decision::Awaited(_) if executor.versions().failure().is_some() => {
-                is_held = release == Release::AfterMajority;
-            }
-            Decision::Awaited(build) => {
-                *wait = Some((at, Wait::Result(build)));
-                return false;
-            }
-            Decision::Held(Source::Thunk) => {
-                if let Some(thunk) = lacking(executor.registry(), transaction) {
-                    run.block(at, thunk);
-                    return false;
-                }
-                is_held = true;
-            }
-            Decision::Held(Source::Journal(_) | Source::StandIn) => is_held = true,
-            Decision::Settled(_) | Decision::Discarded(_) | Decision::Ready(_) => {}
-        }
-    }
-
-    // Only the root group's node hands out a poison transaction (I-31). One that has crashed
-    // another build does not run here, so it stops nothing.
-    let mut notes = pipeline.notes();
-    let is_own = |poison: &Timestamp| {
-        run.transaction_at(*poison)
-            .is_some_and(|one| executor.registry().foreign(one).is_none())
-    };
-    let poison = notes.deadly().find(is_own);
-    if poison.is_some_and(|poison| run.stop_before(poison)) {
-        return false;
-    }
-    if is_held {
-        *wait = Some((at, Wait::Majority));
-        return false;
-    }
-    notes.spare_if(at, || {
-        let header = &Header::of(run.transaction_at(at).expect("it is the next record"));
-        header.build().is_some() && executor.decide(at, header, journal, release).has_result()
-    });
-    notes.begin_record((at, GroupId::ROOT), upto);
-    true
 }

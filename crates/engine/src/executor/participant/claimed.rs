@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::views::Whole;
 use plimsoll_core::codec;
+use plimsoll_core::groups::keys::{copy_of, original_of};
 use plimsoll_core::groups::{
     Claim, Contribution, Fetch, Fetches, GroupSet, Location, Mode, Note, Values, is_always_for_all,
 };
 use plimsoll_core::id::GroupId;
 use plimsoll_core::key::{Direction, Key, KeyRange, Value};
 use plimsoll_core::limits::{CONTRIBUTION_BYTES_MAX, KEY_BYTES_MAX};
-use plimsoll_core::record::marks::{Mark, copy_of, original_of};
 use plimsoll_core::thunk::{Effects, Portion, View};
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::{Abort, Outcome, Transaction, Versioned};
@@ -41,7 +41,6 @@ pub(super) fn take_fetches(effects: &mut Effects) -> Fetches {
 pub(super) struct Claimed<'a> {
     whole: Whole<'a>,
     transaction: &'a Transaction,
-    claims: Vec<Claim>,
     /// What the attempt before this one has asked for.
     asked: Option<&'a Note>,
     progress: RefCell<Progress>,
@@ -68,7 +67,6 @@ struct Known {
 impl<'a> Claimed<'a> {
     pub(super) fn new(whole: Whole<'a>, transaction: &'a Transaction, asked: Option<&'a Note>) -> Self {
         Self {
-            claims: Claim::all_in(whole.footprint).collect(),
             whole,
             transaction,
             asked,
@@ -83,8 +81,12 @@ impl<'a> Claimed<'a> {
     }
 
     fn claims_in(&self, group: GroupId, mode: Mode) -> impl Iterator<Item = &Claim> {
-        self.claims
+        // The first claim that has a key decides what is fetched with it, and logged results list
+        // their fetches. So this order cannot change.
+        let claims = &self.transaction.header.placement.claims;
+        claims
             .iter()
+            .rev()
             .filter(move |claim| claim.group == group && claim.mode.allows(mode))
     }
 
@@ -98,7 +100,7 @@ impl<'a> Claimed<'a> {
         let location = own.map.locate(key);
         let is_for_all = location.is_shared || is_always_for_all(key);
         (self.is_claimed(key, location, Mode::Blind) || footprint.may_write(key))
-            && (!is_for_all || Mark::Everywhere.is_in(footprint))
+            && (!is_for_all || self.transaction.header.placement.is_everywhere)
     }
 
     /// The ranges around `key` that may be scanned in `group`.
@@ -159,7 +161,7 @@ impl<'a> Claimed<'a> {
             *abort = Some(match number {
                 FETCHES_MAX => Abort::Refused(format!(
                     "thunk {} needs more than {FETCHES_MAX} round trips to another group; split the transaction",
-                    self.transaction.submitted_thunk()
+                    self.transaction.call.thunk.clone()
                 )),
                 _ => Abort::TooWide {
                     limit: CONTRIBUTION_BYTES_MAX as u64,
@@ -352,7 +354,7 @@ impl View for Claimed<'_> {
         {
             (*fetches, *awaited) = Default::default();
             *abort = Some(Abort::NotDeterministic {
-                thunk: self.transaction.submitted_thunk(),
+                thunk: self.transaction.call.thunk.clone(),
                 what: "the keys that it reads".to_owned(),
             });
         }

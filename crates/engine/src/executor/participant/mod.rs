@@ -28,7 +28,6 @@ use plimsoll_core::handoff::{Batch, Gift, Reach};
 use plimsoll_core::id::GroupId;
 use plimsoll_core::limits::{AHEAD_BYTES_MAX, CONTRIBUTIONS_WAITING_BYTES_MAX, REMEMBERED_BYTES_MAX};
 use plimsoll_core::query::Query;
-use plimsoll_core::record::Header;
 use plimsoll_core::thunk::{Effects, View};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Record, Settlement, Transaction};
@@ -119,9 +118,8 @@ impl Participant {
         self.first().filter(|first| first.hlc <= upto)?;
         self.next_by(executor, |at, transaction, view| {
             announce(at);
-            let header = &Header::of(transaction);
-            let decision = executor.decide_after_id(at, header, &journal, Release::AtOnce);
-            let effects = executor.effects(decision, (at, header), &journal, view, || None);
+            let decision = executor.decide_after_id(at, transaction, &journal, Release::AtOnce);
+            let effects = executor.effects(decision, (at, transaction), &journal, view, || None);
             Some(effects.expect("a group stops before a record whose code is not declared"))
         })
     }

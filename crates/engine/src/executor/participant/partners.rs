@@ -17,11 +17,10 @@ use plimsoll_core::handoff::{Batch, Gift, Reach};
 use plimsoll_core::id::GroupId;
 use plimsoll_core::key::Key;
 use plimsoll_core::limits::{BATCH_RECORDS_MAX, CONTRIBUTION_BYTES_MAX, COSTLY_FROM};
-use plimsoll_core::record::marks::Mark;
 use plimsoll_core::thunk::Order;
 use plimsoll_core::thunk::job::OWN_PREFIX;
 use plimsoll_core::time::{Hlc, Timestamp};
-use plimsoll_core::transaction::{Footprint, Record, Settlement, Transaction};
+use plimsoll_core::transaction::{Record, Settlement, Transaction};
 use plimsoll_store::Versions;
 
 /// One replica's dealings with the other groups.
@@ -105,16 +104,12 @@ impl Partners {
             };
             let is_foreign = matches!(kind, Kind::Routed(route) if !route.participants.contains(self.group));
             assert!(!is_foreign, "I-28: {} holds {at} of {kind:?}", self.group);
-            let (footprint, runner) = (
-                &record.transaction.footprint,
-                Route::runner(&record.transaction.footprint),
-            );
             self.written.begin_by(*at);
             self.slots.push_back(Slot {
                 at: *at,
                 kind,
-                runner,
-                is_link: runner.is_some_and(|runner| Route::is_link(footprint, runner)),
+                runner: record.transaction.header.placement.runner,
+                is_link: record.transaction.is_link(),
                 is_begun: false,
                 given: None,
                 has_result: false,
@@ -196,7 +191,7 @@ impl Partners {
                 (Kind::Routed(route), _) if route.home != group => continue,
                 (Kind::Routed(_), Some(runner)) if runner != group => GroupSet::default().with(runner),
                 // There the group gives the outcome instead.
-                (Kind::Routed(_), None) if Route::open_in(transaction) == Some(group) => continue,
+                (Kind::Routed(_), None) if transaction.header.placement.open_in == Some(group) => continue,
                 (Kind::Routed(route), _) => route.evaluators.without(group),
                 (Kind::Void | Kind::Forget(_), _) => continue,
             };
@@ -269,8 +264,8 @@ impl Partners {
 
     /// Whether the thunk is likely to run here over this group's keys alone.
     pub(crate) fn runs_alone(&self, at: Timestamp, transaction: &Transaction) -> bool {
-        let is_alone = |route: Route| !route.is_across() || Route::open_in(transaction) == Some(self.group);
-        Route::runner(&transaction.footprint).is_none()
+        let is_alone = |route: Route| !route.is_across() || transaction.header.placement.open_in == Some(self.group);
+        transaction.header.placement.runner.is_none()
             && matches!(self.place(at).map(|index| self.slots[index].kind), Some(Kind::Routed(route)) if is_alone(route))
     }
 
@@ -291,16 +286,16 @@ impl Partners {
     pub(crate) fn plan(&self, schedule: &mut Schedule, at: Timestamp, record: Arc<Record>) {
         let role = self.role_of(&record.transaction);
         schedule.seat(self.group, &self.layout);
-        let link = self.link_of(&record.transaction.footprint);
+        let link = self.link_of(&record.transaction);
         schedule.add_as(at, record, role, link);
     }
 
-    fn link_of(&self, footprint: &Footprint) -> Option<Link> {
-        let runner = Route::runner(footprint)?;
+    fn link_of(&self, transaction: &Transaction) -> Option<Link> {
+        let runner = transaction.header.placement.runner?;
         match (runner == self.group, self.layout.bug) {
             (false, Some(GroupBug::OtherRunner)) => Some(Link::RunBy(GroupId::ROOT)),
             (true, Some(GroupBug::RunnerHasty)) => None,
-            _ if !Route::is_link(footprint, runner) => None,
+            _ if !transaction.is_link() => None,
             (true, _) => Some(Link::Run),
             (false, _) => Some(Link::RunBy(runner)),
         }
@@ -309,22 +304,22 @@ impl Partners {
     pub(crate) fn role_of(&self, transaction: &Transaction) -> Role {
         let (footprint, map) = (&transaction.footprint, self.layout.map());
         let is_order = |key: &Key| key.as_bytes().starts_with(OWN_PREFIX.as_bytes()) || Order::is_under(key);
-        let has_mark = |mark: Mark| mark.is_in(footprint);
+        let placement = &transaction.header.placement;
         let has_keys = || {
-            let mut keys = footprint.unmarked_reads().iter().chain(&footprint.writes);
-            keys.any(|key| map.owner(key) == self.group && Mark::of(key) != Some(Mark::Home(self.group)))
-                || footprint
-                    .ranges
-                    .iter()
-                    .any(|range| map.owners(range).contains(self.group))
+            let mut keys = footprint.reads.iter().chain(&footprint.writes);
+            let mut ranges = footprint.ranges.iter();
+            placement.runner == Some(self.group)
+                || placement.claims.iter().any(|claim| claim.group == self.group)
+                || keys.any(|key| map.owner(key) == self.group)
+                || ranges.any(|range| map.owners(range).contains(self.group))
         };
         if self.layout.is_planted(GroupBug::IgnorePending) {
             Role::Keyless
-        } else if has_mark(Mark::Open(self.group)) {
+        } else if placement.open_in == Some(self.group) {
             Role::Open
-        } else if has_mark(Mark::Everywhere) || footprint.writes.iter().any(is_order) {
+        } else if placement.is_everywhere || footprint.writes.iter().any(is_order) {
             Role::Order
-        } else if has_mark(Mark::Home(self.group)) && !has_keys() {
+        } else if placement.home == Some(self.group) && !has_keys() {
             Role::Keyless
         } else {
             Role::Declared

@@ -14,14 +14,13 @@ use super::super::resolve::{resolution, target_of};
 use super::super::serial::SerialExecutor;
 use super::kept;
 use super::views::{Own, Whole};
+use plimsoll_core::groups::keys::{copy_of, original_of};
 use plimsoll_core::groups::{Contribution, Forget, Given, GroupBug, GroupSet, Layout, PairSum, Route, Values};
 use plimsoll_core::handoff::Gift;
 use plimsoll_core::id::GroupId;
 use plimsoll_core::key::{Key, Value};
 use plimsoll_core::limits::CONTRIBUTION_BYTES_MAX;
 use plimsoll_core::query::Scan;
-use plimsoll_core::record::Header;
-use plimsoll_core::record::marks::{Mark, copy_of, original_of};
 use plimsoll_core::thunk::{Collect, Effects, Level, Order, Resolve, Restoring, Thunk, View};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Abort, Content, Ended, Transaction};
@@ -115,13 +114,13 @@ impl Case {
                 found.known = Some(Computed::passed(at, transaction.id).writing(deleted));
             }
             Kind::Routed(route) if self.is_new && route.home == self.group => {
-                found.known = executor.compute_repeated(at, &Header::of(transaction));
+                found.known = executor.compute_repeated(at, transaction);
                 found.is_answer = found.known.is_some();
                 found.has_ended = found.is_answer && executor.ledger().first(transaction.id).is_some();
             }
             Kind::Forget(_) | Kind::Routed(_) => {}
         }
-        if Resolve::is(&transaction.thunk) {
+        if Resolve::is(&transaction.call.thunk) {
             // Replicas forget an expired outcome at different times.
             let is_kept = |id: &_| !Outcomes::is_expired(*id, at.hlc);
             let target = target_of(transaction).ok().filter(is_kept);
@@ -138,7 +137,7 @@ impl Case {
         Whole {
             own: Own { group, map, state },
             footprint: &transaction.footprint,
-            is_open: Route::open_in(transaction) == Some(group),
+            is_open: transaction.header.placement.open_in == Some(group),
             received: &self.received,
             given: self.given.as_deref(),
         }
@@ -170,11 +169,11 @@ impl Case {
         }
         let receivers = route.evaluators.without(self.group);
         // The home of an open record needs only its outcome.
-        self.found.tells_outcome = !receivers.is_empty() && Route::open_in(transaction) == Some(self.group);
+        self.found.tells_outcome = !receivers.is_empty() && transaction.header.placement.open_in == Some(self.group);
         if self.is_new && !receivers.is_empty() && !self.found.tells_outcome {
             let contribution = match known {
                 Some(_) => Contribution::Repeated,
-                None if Resolve::is(&transaction.thunk) => Contribution::Target(self.found.target.clone()),
+                None if Resolve::is(&transaction.call.thunk) => Contribution::Target(self.found.target.clone()),
                 None => contribution(&self.view(transaction, state)),
             };
             self.give(receivers, contribution);
@@ -235,7 +234,7 @@ impl Case {
         if !givers.fold(awaited.without(group), GroupSet::without).is_empty() {
             return None;
         }
-        let open = Route::open_in(transaction);
+        let open = transaction.header.placement.open_in;
         let computed = if open.is_some_and(|open| open != group) {
             let Some(Ended { outcome, .. }) = view.targets().next() else {
                 return Some(Computed::passed(at, transaction.id));
@@ -243,7 +242,7 @@ impl Case {
             let (writes, cost) = Default::default();
             self.found.is_answer = true;
             return Some(evaluated(Effects { outcome, writes, cost }));
-        } else if Resolve::is(&transaction.thunk) {
+        } else if Resolve::is(&transaction.call.thunk) {
             let targets = view.targets().chain(self.found.target.clone());
             let first = targets.min_by_key(|ended| ended.effective);
             let resolved = resolution(transaction, at, |_| first, |_| self.found.predates_restore);
@@ -271,14 +270,14 @@ impl Case {
         state: &dyn View,
     ) -> Computed {
         let (group, view) = (self.group, self.view(transaction, state));
-        if Mark::Everywhere.is_in(&transaction.footprint) {
+        if transaction.header.placement.is_everywhere {
             let copies = copies(&view, &computed);
             computed = computed.writing(copies);
         }
         if route.is_across() {
             let map = self.layout.map();
             // Each group has its own queue of expiries.
-            let obeys = route.home == group || transaction.thunk.name != Collect::NAME;
+            let obeys = route.home == group || transaction.call.thunk.name != Collect::NAME;
             computed
                 .retain_writes(|key| map.owner(key) == group || obeys && Order::is_under(key) || Level::is_under(key));
         }

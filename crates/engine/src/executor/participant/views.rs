@@ -4,12 +4,12 @@ use std::convert::Infallible;
 
 use super::super::schedule::{Schedule, merged};
 use plimsoll_core::feed::keys::Kind;
+use plimsoll_core::groups::keys::{copies, copy_of, original_bytes};
 use plimsoll_core::groups::{Contribution, Given, GroupMap, Values};
 use plimsoll_core::id::GroupId;
 use plimsoll_core::key::{Direction, Key, KeyRange, Value};
 use plimsoll_core::limits::{CONTRIBUTION_BYTES_MAX, ENTRY_BYTES};
 use plimsoll_core::query::Scan;
-use plimsoll_core::record::marks::{copies, copy_of, original_bytes};
 use plimsoll_core::thunk::{Level, Order, Reservations, View};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Ended, Footprint, Versioned};

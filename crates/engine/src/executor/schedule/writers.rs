@@ -30,8 +30,8 @@ pub(super) struct Writers {
 
 impl Writers {
     /// Adds a record, and returns those for which it has to wait.
-    pub(super) fn add(&mut self, at: Timestamp, footprint: &Footprint, is_open: bool) -> Records {
-        let (claims, mut awaited) = (self.claims(footprint, is_open), Records::new());
+    pub(super) fn add(&mut self, at: Timestamp, footprint: &Footprint, claims: &[Claim], is_open: bool) -> Records {
+        let (claims, mut awaited) = (self.claims(claims, is_open), Records::new());
         for key in footprint
             .reads
             .iter()
@@ -74,14 +74,14 @@ impl Writers {
     }
 
     /// Removes a record whose writes are known.
-    pub(super) fn remove(&mut self, at: Timestamp, footprint: &Footprint, is_open: bool) {
+    pub(super) fn remove(&mut self, at: Timestamp, footprint: &Footprint, claims: &[Claim], is_open: bool) {
         for key in &footprint.writes {
             if self.keys.get(key) == Some(&at) {
                 self.keys.remove(key);
             }
             self.partition_of(key).inspect(|hash| leave(&mut self.inside, hash, at));
         }
-        for (region, _) in self.claims(footprint, is_open) {
+        for (region, _) in self.claims(claims, is_open) {
             match region {
                 Region::Partition(hash) => leave(&mut self.partitions, &hash, at),
                 Region::Prefix(prefix) => leave(&mut self.prefixes, &KeyRange::prefix(prefix), at),
@@ -135,12 +135,12 @@ impl Writers {
             .flat_map(|(_, all)| all)
     }
 
-    fn claims(&self, footprint: &Footprint, is_open: bool) -> Vec<(Region, Mode)> {
+    fn claims(&self, claims: &[Claim], is_open: bool) -> Vec<(Region, Mode)> {
         let own = self
             .seat
             .iter()
-            .flat_map(|(group, _)| Claim::all_in(footprint).filter(|claim| (claim.group == *group) != self.is_foreign));
-        own.map(|claim| (claim.region, claim.mode))
+            .flat_map(|(group, _)| claims.iter().filter(|claim| (claim.group == *group) != self.is_foreign));
+        own.map(|claim| (claim.region.clone(), claim.mode))
             .chain(is_open.then(|| (Region::Prefix(Key::default()), Mode::Both)))
             .collect()
     }

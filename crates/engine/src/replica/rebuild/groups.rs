@@ -134,7 +134,7 @@ pub(super) fn gather(
     for (id, group) in &groups {
         for (at, record) in group.log.records(GroupId::ROOT) {
             let seating = Decree::seating_at(tenures.decrees(), at.hlc);
-            let is_void = is_cut_off(&tenures, at) || layout.voids(at.hlc, seating, &record.transaction.footprint);
+            let is_void = is_cut_off(&tenures, at) || layout.voids(at.hlc, seating, &record.transaction);
             if at.hlc > lowest && !is_void && Forget::of(&record.transaction).is_none() {
                 let (_, holders) = records.entry(at).or_insert((Arc::clone(record), GroupSet::default()));
                 *holders = holders.with(*id);

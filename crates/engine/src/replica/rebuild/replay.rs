@@ -9,7 +9,6 @@ use super::states::{FLUSH_BYTES, Gathered, bound, flush};
 use crate::executor::Computed;
 use crate::replica::{DiskState, ReplicaState};
 use plimsoll_core::id::GroupId;
-use plimsoll_core::record::Header;
 use plimsoll_core::thunk::Effects;
 use plimsoll_core::time::Timestamp;
 use plimsoll_core::transaction::{Record, Transaction};
@@ -75,7 +74,7 @@ fn replay(
         let mut run = state.executor().begin(&bound);
         while let Some((&at, record)) = records.next_if(|(at, _)| at.hlc == upto) {
             let (executor, transaction) = (state.executor(), &record.transaction);
-            let computed = match executor.compute_without_thunk(at, &Header::of(transaction)) {
+            let computed = match executor.compute_without_thunk(at, transaction) {
                 Some(computed) => computed,
                 None => {
                     let found = effects(executor, at, transaction);

@@ -9,7 +9,6 @@ use crate::executor::{self, Decision, Decreed, EarlierResults, Journal, Release,
 use crate::replica::Deployed;
 use crate::replica::provenance::Provenance;
 use plimsoll_core::key::Value;
-use plimsoll_core::record::Header;
 use plimsoll_core::thunk::build::Build;
 use plimsoll_core::thunk::{Effects, Registry, View};
 use plimsoll_core::time::{Hlc, Timestamp};
@@ -123,10 +122,10 @@ impl<'a> Results<'a> {
         }
         let has_run = |found: &Provenance| found.reproduces(found.program().map(|last| last.build), (at, transaction));
         let is_same_file =
-            self.provenances.iter().any(has_run) || self.is_of_earlier_release && Build::of(transaction).is_none();
+            self.provenances.iter().any(has_run) || self.is_of_earlier_release && transaction.header.build.is_none();
         !is_same_file
             || lacking(self.registry, transaction).is_some()
-            || self.edited.contains(&transaction.submitted_thunk())
+            || self.edited.contains(&transaction.call.thunk.clone())
     }
 
     pub(super) fn in_any_journal(&self, at: Timestamp) -> Option<Effects> {
@@ -142,7 +141,7 @@ impl<'a> Results<'a> {
         transaction: &Transaction,
         view: &dyn View,
     ) -> Result<Effects, Unreplayed> {
-        match executor.decide_after_id(at, &Header::of(transaction), self, Release::AtOnce) {
+        match executor.decide_after_id(at, transaction, self, Release::AtOnce) {
             Decision::Discarded(effects) | Decision::Ready(executor::Source::Journal(effects)) => return Ok(effects),
             // No node is left to wait for, so the provenance of the sources decides whether this
             // program may run the thunk.
@@ -161,9 +160,9 @@ impl<'a> Results<'a> {
     fn missing(&self, transaction: &Transaction) -> Unreplayed {
         let found = format!(
             "a transaction of thunk {} whose result is in none of the given directories",
-            transaction.submitted_thunk()
+            transaction.call.thunk.clone()
         );
-        let code = match Build::of(transaction) {
+        let code = match transaction.header.build {
             Some(build) => format!("build {build}"),
             // An embedded database has lost no replica, so nothing needs to be given up.
             None if self.sources.missing().is_empty() => {

@@ -7,7 +7,6 @@ use crate::executor::Decreed;
 use crate::replica::salvage::LogDamage;
 use crate::replica::{Notes, quarantine};
 use plimsoll_core::groups::Layout;
-use plimsoll_core::handoff::Voiding;
 use plimsoll_core::id::{Epoch, GroupId, NodeId};
 use plimsoll_core::quorum::majority;
 use plimsoll_core::time::{Hlc, Timestamp};
@@ -247,9 +246,10 @@ impl Sources {
         let mut decreed = Decreed::default();
         for decree in decrees {
             let Some(skip) = decree.skipped else { continue };
-            match Voiding::of_skip(skip, |node| nodes.contains(&node)) {
-                Some(voiding) => decreed.void(voiding, decree.start),
-                None => decreed.skip(skip),
+            if let Some(voiding) = skip.as_voiding(|node| nodes.contains(&node)) {
+                decreed.void(voiding, decree.start);
+            } else if let Some(record) = skip.record() {
+                decreed.skip(record);
             }
         }
         decreed

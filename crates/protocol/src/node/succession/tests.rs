@@ -51,10 +51,10 @@ fn others_hear_of_a_ballot_once_the_own_promise_is_durable() {
     let aim = Aim {
         members: nodes.to_vec(),
         placement: Placement::default(),
-        skip: Some(Timestamp {
+        skip: Some(Skip::Record(plimsoll_core::time::Timestamp {
             hlc: Hlc::from_bits(9),
             node: own,
-        }),
+        })),
         unasked: Vec::new(),
     };
     succession.aim(Some(aim), Monotonic(0));

@@ -15,8 +15,7 @@ use crate::testing::{config, node};
 use plimsoll_core::groups::{GroupMap, Layout};
 use plimsoll_core::handoff::Batch;
 use plimsoll_core::id::{Epoch, TransactionId};
-use plimsoll_core::record::Header;
-use plimsoll_core::record::marks::Marked;
+use plimsoll_core::record::{Class, Skip, Submitted};
 use plimsoll_core::thunk::build::{Active, Build};
 use plimsoll_core::thunk::{Effects, Put, Registry};
 use plimsoll_core::time::{Monotonic, Now, WallTime};
@@ -29,7 +28,7 @@ use plimsoll_protocol::{Acceptor, LogEntry, Recovered};
 use plimsoll_store::MemoryVersions;
 use plimsoll_store::disk::SimulatedDisk;
 
-const NOBODY: Trust<'_> = Trust::Nobody(GroupId::ROOT);
+const NOBODY: Trust = Trust::Nobody(GroupId::ROOT);
 const NOW: Now = Now {
     wall: WallTime(0),
     monotonic: Monotonic(0),
@@ -86,7 +85,7 @@ fn with_new_members(members: &[u32]) -> Context {
 }
 
 fn from(time: u64) -> Voiding {
-    Voiding::From(at(time).hlc, Class::of(Build::of_hash(7), Trust::All))
+    Voiding::From(at(time).hlc, Class::of(Build::of_hash(7), &Trust::All))
 }
 
 fn tidy(cx: &Context) {
@@ -107,7 +106,7 @@ fn a_result_is_claimed_behind_a_gap_and_after_the_journal_has_dropped_it() {
 fn held_results_are_claimed_up_to_the_stored_bound_whatever_the_journal_has_lost() {
     // This node has never heard of the build.
     let (cx, build) = (context(Shape::Whole(three()), Vec::new()), Build::of_hash(7));
-    let from = |time| Voiding::From(at(time).hlc, Class::of(build, NOBODY));
+    let from = |time| Voiding::From(at(time).hlc, Class::of(build, &NOBODY));
     assert!(consents_to(&cx, from(5)));
     assert!(cx.journal().keep(&[(GroupId::ROOT, at(5)..=at(7))]));
     tidy(&cx);
@@ -175,7 +174,7 @@ fn a_member_that_may_have_consented_before_its_restart_neither_tells_nor_counts_
         round: 1,
         proposer: node(3),
     };
-    acceptor.prepare(ballot, Some(from(25).to_skip())).unwrap();
+    acceptor.prepare(ballot, Some(Skip::Void(from(25)))).unwrap();
     assert!(while_holding(vec![LogEntry::Vote { epoch, acceptor }], epoch).is_empty());
 }
 
@@ -183,26 +182,28 @@ fn a_member_that_may_have_consented_before_its_restart_neither_tells_nor_counts_
 fn a_majority_of_the_root_group_is_not_enough_without_one_of_each_group() {
     let layout = Layout::zoned(GroupMap::new(2, []).unwrap(), &[1, 2, 3, 4, 5, 6].map(node), 3).unwrap();
     let cx = context(Shape::Groups(Arc::new(layout)), Vec::new());
-    let may_void = |asked: [u32; 4]| suffices(&cx, &asked.map(node), (at(25).hlc, Trust::Nobody(GroupId::FIRST)));
+    let may_void = |asked: [u32; 4]| suffices(&cx, &asked.map(node), (at(25).hlc, &Trust::Nobody(GroupId::FIRST)));
     assert!(may_void([1, 2, 4, 5]) && !may_void([1, 4, 5, 6]));
 }
 
 #[test]
 fn nothing_is_voided_that_a_removed_member_may_have_run() {
     let cx = with_new_members(&[1, 2]);
-    let may_void = |time, trust| suffices(&cx, &[1, 2].map(node), (at(time).hlc, trust));
+    let may_void = |time, trust| suffices(&cx, &[1, 2].map(node), (at(time).hlc, &trust));
     assert!(!may_void(25, Trust::All) && may_void(41, Trust::All));
-    assert!(may_void(25, NOBODY) && may_void(25, Trust::AllBut(&[3_u32.to_be_bytes()])));
+    assert!(may_void(25, NOBODY) && may_void(25, Trust::AllBut(vec![node(3)].into())));
 }
 
 #[test]
 fn voiding_takes_the_trusted_and_a_majority_of_each_membership() {
     let cx = with_new_members(&[1, 3, 4]);
-    let may_void = |asked: [u32; 2], time, trust| suffices(&cx, &asked.map(node), (at(time).hlc, trust));
+    let may_void = |asked: [u32; 2], time, trust| suffices(&cx, &asked.map(node), (at(time).hlc, &trust));
     assert!(!may_void([1, 4], 25, NOBODY) && may_void([1, 4], 41, NOBODY));
     assert!(may_void([1, 3], 25, NOBODY));
-    let third = [3_u32.to_be_bytes()];
-    assert!(may_void([1, 4], 41, Trust::AllBut(&third)) && !may_void([1, 3], 41, Trust::AllBut(&third)));
+    assert!(
+        may_void([1, 4], 41, Trust::AllBut(vec![node(3)].into()))
+            && !may_void([1, 3], 41, Trust::AllBut(vec![node(3)].into()))
+    );
 }
 
 #[test]
@@ -230,11 +231,8 @@ fn call_of(build: Build, ms: u64) -> Transaction {
         plimsoll_core::codec::encode_value(&put).unwrap(),
     );
     let mut call = crate::client::admit(&Registry::with_builtins(), id, ThunkId::of::<Put>(), arguments).unwrap();
-    Marked {
-        build: Some(build),
-        content: Content::UNKNOWN,
-    }
-    .put(&mut call.footprint);
+    call.header.build = Some(build);
+    call.header.content = Some(Content::UNKNOWN);
     call
 }
 
@@ -242,19 +240,22 @@ fn call_of(build: Build, ms: u64) -> Transaction {
 fn a_voiding_overrides_a_result_that_was_held() {
     let (cx, build) = (context(Shape::Whole(three()), Vec::new()), Build::of_hash(u64::MAX / 3));
     let call = Transaction {
-        thunk: ThunkId {
-            name: "pay".into(),
-            version: 1,
-        },
+        call: Submitted::bare(
+            ThunkId {
+                name: "pay".into(),
+                version: 1,
+            },
+            Default::default(),
+        ),
         ..call_of(build, 1)
     };
     let executor = SerialExecutor::new(Arc::default(), MemoryVersions::default());
-    let decide = || executor.decide_after_id(at(25), &Header::of(&call), cx.journal(), Release::AfterMajority);
+    let decide = || executor.decide_after_id(at(25), &call, cx.journal(), Release::AfterMajority);
     let held = Effects::aborted(Abort::Refused("too dear".into()), 0);
     cx.journal().adopt([(at(25), Journal::result_of(&held))]);
     assert!(matches!(decide(), Decision::Held(Source::Journal(effects)) if effects == held));
     cx.journal()
-        .void(Voiding::From(at(25).hlc, Class::of(build, Trust::All)), at(40).hlc);
+        .void(Voiding::From(at(25).hlc, Class::of(build, &Trust::All)), at(40).hlc);
     assert!(matches!(decide(), Decision::Discarded(effects) if effects == Effects::void()));
 }
 

@@ -14,7 +14,6 @@ use plimsoll_core::handoff::Batch;
 use plimsoll_core::id::GroupId;
 use plimsoll_core::key::Key;
 use plimsoll_core::query::Query;
-use plimsoll_core::record::Wrapped;
 use plimsoll_core::thunk::build::Active;
 use plimsoll_core::thunk::job::OWN_PREFIX;
 use plimsoll_core::thunk::{Order, Registry};
@@ -182,7 +181,7 @@ impl Lane {
     /// declared keys.
     pub(super) fn next_to_prefetch(&self) -> Option<&Stamped> {
         let finds_keys =
-            |transaction: &Transaction| Wrapped::is_open(transaction) || !transaction.footprint.ranges.is_empty();
+            |transaction: &Transaction| transaction.call.is_open() || !transaction.footprint.ranges.is_empty();
         let is_new = |(at, record): &&Stamped| Some(*at) > self.prefetched && finds_keys(&record.transaction);
         let mut near = self.behind(|at| Some(at) < self.next).take(PREFETCHED_MAX).skip(1);
         near.find(is_new).filter(|_| self.halt != Some(Halt::Stopped))
@@ -200,10 +199,11 @@ impl Lane {
     fn role_of(&self, transaction: &Transaction) -> Role {
         // Any transaction may read the catalog without declaring it.
         let is_own = |key: &Key| key.as_bytes().starts_with(OWN_PREFIX.as_bytes()) || Active::is_under(key);
-        let is_order = || transaction.footprint.writes.iter().any(is_own) || Order::is_given_by(&transaction.thunk);
+        let is_order =
+            || transaction.footprint.writes.iter().any(is_own) || Order::is_given_by(&transaction.call.thunk);
         match &self.partners {
             Some(partners) => partners.role_of(transaction),
-            None if Wrapped::is_open(transaction) => Role::Open,
+            None if transaction.call.is_open() => Role::Open,
             None if is_order() => Role::Order,
             None => Role::Declared,
         }

@@ -11,9 +11,9 @@ use super::merge::scan;
 use super::targets::Targets;
 use plimsoll_core::feed::keys::{Kind, hash_in, marker, table_of_key};
 use plimsoll_core::feed::{FeedName, FeedState, Progress, Tracker, decoded, encoded};
+use plimsoll_core::groups::keys::group_of;
 use plimsoll_core::id::GroupId;
 use plimsoll_core::key::{Key, KeyRange, Value};
-use plimsoll_core::record::marks::group_of;
 use plimsoll_core::time::Hlc;
 use plimsoll_store::{DiskVersions, StoreError};
 

@@ -11,8 +11,8 @@ use super::targets::Targets;
 use crate::executor::{HAS_FEEDS, is_of_map};
 use plimsoll_core::feed::keys::Kind;
 use plimsoll_core::groups::Forget;
+use plimsoll_core::groups::keys::original_bytes;
 use plimsoll_core::key::{Key, KeyRange, SYSTEM_PREFIX, TRANSIENT_PREFIX};
-use plimsoll_core::record::marks::original_bytes;
 use plimsoll_core::thunk::{Level, Order, Reservations, Restoring, expiry};
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::Versioned;
@@ -110,8 +110,8 @@ impl SystemState {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use plimsoll_core::groups::keys::copy_of;
     use plimsoll_core::id::GroupId;
-    use plimsoll_core::record::marks::copy_of;
     use plimsoll_core::thunk::DeleteRange;
     use plimsoll_core::thunk::build::Active;
 

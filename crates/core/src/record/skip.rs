@@ -1,0 +1,188 @@
+//! What a decree may do to records that no replica can evaluate: skip one, or void several.
+//!
+//! The order of fields and variants is their stored format.
+
+use std::cmp::Ordering;
+
+use bincode::de::Decoder;
+use bincode::de::read::Reader;
+use bincode::enc::Encoder;
+use bincode::error::{DecodeError, EncodeError};
+
+use super::header::Encoding;
+use super::legacy::{self, ShortClass};
+use super::trust::Trust;
+use crate::encoding::{Decode, Encode};
+use crate::id::{GroupId, NodeId};
+use crate::thunk::build::Build;
+use crate::time::{Hlc, Timestamp};
+use crate::transaction::Transaction;
+
+/// What prepares, votes and decrees carry. They are ordered by their first record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Skip {
+    /// This record aborts without running, and keeps that outcome under its id.
+    Record(Timestamp),
+    /// These records are void, so their callers may submit them again.
+    Void(Voiding),
+}
+
+/// The records that a decree voids because no member has run them, and none can.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+pub enum Voiding {
+    Record(Timestamp),
+    /// All records of a class from this time to the end of the epoch.
+    From(Hlc, Class),
+}
+
+/// The records of one build that trust the same members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+pub enum Class {
+    /// All records of the build, whomever they trust, because every member is asked then.
+    All(Build),
+    /// Those that trust all but some members, with a hash of the build and of those members.
+    AllBut(Build, u64),
+    /// Those that trust nobody, so this group holds their results. A member must be able to tell
+    /// that without the records.
+    Held(Build, GroupId),
+    /// One of these in a decree of release 0.5.0.
+    Legacy(ShortClass),
+}
+
+impl Skip {
+    /// What to propose in order to void these records.
+    pub fn voiding(voiding: Voiding, encoding: Encoding) -> Self {
+        match encoding {
+            Encoding::Legacy => Self::Record(legacy::disguise(voiding)),
+            Encoding::Tagged => Self::Void(voiding),
+        }
+    }
+
+    /// The records that it voids, unless it skips one. `exists` says whether a node is or was in
+    /// the cluster, which the legacy encoding needs in order to tell the two apart.
+    pub fn as_voiding(self, exists: impl Fn(NodeId) -> bool) -> Option<Voiding> {
+        match self {
+            Self::Record(at) => legacy::voiding_in(at, exists),
+            Self::Void(voiding) => Some(voiding),
+        }
+    }
+
+    /// The record that it names, if it is not [`Skip::Void`].
+    pub fn record(self) -> Option<Timestamp> {
+        match self {
+            Self::Record(at) => Some(at),
+            Self::Void(_) => None,
+        }
+    }
+
+    /// The time of its first record.
+    pub fn start(self) -> Hlc {
+        match self {
+            Self::Record(at) => at.hlc,
+            Self::Void(voiding) => voiding.start(),
+        }
+    }
+
+    pub fn encoding(self) -> Encoding {
+        match self {
+            Self::Record(_) => Encoding::Legacy,
+            Self::Void(_) => Encoding::Tagged,
+        }
+    }
+}
+
+impl Ord for Skip {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let of_same_time = match (self, other) {
+            (Self::Record(one), Self::Record(other)) => one.cmp(other),
+            (Self::Record(_), Self::Void(_)) => Ordering::Less,
+            (Self::Void(_), Self::Record(_)) => Ordering::Greater,
+            (Self::Void(one), Self::Void(other)) => one.cmp(other),
+        };
+        self.start().cmp(&other.start()).then(of_same_time)
+    }
+}
+
+impl PartialOrd for Skip {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+/// What the bytes of a voiding begin with. No timestamp begins with this byte, so a skipped record
+/// needs no tag, and decrees in old logs keep their hash (I-16).
+const VOID: u8 = 0xff;
+
+impl Encode for Skip {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        match self {
+            Self::Record(at) => at.encode(encoder),
+            Self::Void(voiding) => (VOID, voiding).encode(encoder),
+        }
+    }
+}
+
+impl<Context> Decode<Context> for Skip {
+    fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        if decoder.reader().peek_read(1) != Some(&[VOID]) {
+            return Timestamp::decode(decoder).map(Self::Record);
+        }
+        let (_, voiding) = <(u8, Voiding)>::decode(decoder)?;
+        Ok(Self::Void(voiding))
+    }
+}
+
+bincode::impl_borrow_decode!(Skip);
+
+impl Class {
+    pub fn of(build: Build, trust: &Trust) -> Self {
+        match trust {
+            Trust::All => Self::All(build),
+            Trust::AllBut(_) => {
+                let hash = xxhash_rust::xxh3::xxh3_64_with_seed(&legacy::trust_bytes(trust), build.bits());
+                Self::AllBut(build, hash)
+            }
+            Trust::Nobody(group) => Self::Held(build, *group),
+        }
+    }
+
+    /// Whether this is the class of that build and trust.
+    pub fn is(self, build: Build, trust: &Trust) -> bool {
+        let other = Self::of(build, trust);
+        match self {
+            Self::Legacy(short) => short == ShortClass::of(other),
+            _ => self == other,
+        }
+    }
+
+    /// The group that holds the results of these records, if they trust nobody.
+    pub fn held_by(self) -> Option<GroupId> {
+        match self {
+            Self::Held(_, group) => Some(group),
+            Self::Legacy(short) => short.held_by(),
+            Self::All(_) | Self::AllBut(..) => None,
+        }
+    }
+}
+
+impl Voiding {
+    /// The time of its first record.
+    pub fn start(self) -> Hlc {
+        match self {
+            Self::Record(Timestamp { hlc, .. }) | Self::From(hlc, _) => hlc,
+        }
+    }
+
+    pub fn covers(self, at: Timestamp, transaction: &Transaction) -> bool {
+        // Every replica can run a record without a build.
+        let Some(build) = transaction.header.build else {
+            return false;
+        };
+        match self {
+            Self::Record(record) => record == at,
+            Self::From(from, class) => {
+                from <= at.hlc && (class.is(build, &Trust::All) || class.is(build, &transaction.header.trust))
+            }
+        }
+    }
+}

@@ -24,6 +24,7 @@ name = "$program-$commit"
 path = "$here/programs/$program.rs"
 [dependencies]
 plimsoll = { path = "source" }
+plimsoll-core = { path = "source/core" }
 serde = { version = "1", features = ["derive"] }
 tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
 [profile.dev]

@@ -4,6 +4,7 @@
 //! decides whether the log serves the request, and has the reader read the piece, because the event
 //! loop never waits for the disk. See `docs/internals/protocol.md#catching-up`.
 
+use super::healing::Healing;
 use super::retention::Retention;
 use crate::engine::admission::resources::Resources;
 use crate::engine::context::Context;
@@ -29,7 +30,7 @@ impl CatchUp {
     pub(super) fn on_request<C>(
         &mut self,
         cx: &mut Context,
-        (resources, retention): (&Resources<C>, &mut Retention),
+        (resources, retention, healing): (&Resources<C>, &mut Retention, &Healing),
         group: GroupId,
         request: RecordsRequest,
         now: Now,
@@ -49,8 +50,10 @@ impl CatchUp {
             // The log was pruned, or a snapshot has left a hole in it, or the replica is quarantined.
             return answer(cx, group, request, None, now, effects);
         }
-        if !retention.may_replay(cx, resources, (group, peer), fetch.after, now.monotonic) {
-            // The peer lacks so much that a snapshot is quicker.
+        // A replica that has lost its rows can send no snapshot, and may itself be waiting for one
+        // from this peer. So its log is served however much the peer lacks.
+        let is_snapshot_quicker = !retention.may_replay(cx, resources, (group, peer), fetch.after, now.monotonic);
+        if is_snapshot_quicker && !healing.has_lost_store() {
             return answer(cx, group, request, None, now, effects);
         }
         if fetch.bytes_max == 0 {

@@ -82,7 +82,7 @@ impl Repair {
         now: Now,
         effects: &mut Vec<Effect<C>>,
     ) {
-        let parts = (resources, &mut self.retention);
+        let parts = (resources, &mut self.retention, &self.healing);
         self.catch_up.on_request(cx, parts, group, request, now, effects);
     }
 

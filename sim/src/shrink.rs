@@ -142,13 +142,14 @@ impl<'a> Shrinker<'a> {
 
     /// Turns off the features, and the faults that stand in no list.
     fn quieten(&mut self) {
-        let offs: [fn(&mut Scenario); 14] = [
+        let offs: [fn(&mut Scenario); 15] = [
             |scenario| scenario.faults.lasting = false,
             |scenario| scenario.faults.damage = None,
             |scenario| scenario.features.cold = false,
             |scenario| scenario.features.live_queries = false,
             |scenario| scenario.features.feed = None,
             |scenario| scenario.features.late_rules = false,
+            |scenario| scenario.features.upgrade = false,
             |scenario| scenario.faults.loss = 0.0,
             |scenario| scenario.faults.duplicate = 0.0,
             |scenario| scenario.faults.reorder = 0.0,

@@ -282,6 +282,17 @@ fn a_query_runs_only_in_the_build_that_is_active_in_its_snapshot() {
     sweep(some_of(1..101).map(Draw::of).filter(has_both));
 }
 
+#[test]
+fn the_level_rises_beside_all_features() {
+    let seeds = chosen_seeds("everything:1..7").into_iter().flat_map(|(_, seeds)| seeds);
+    let upgrading = |seed| {
+        let mut draw = Draw::of(seed);
+        draw.features.upgrade = true;
+        draw
+    };
+    assert!(sweep(seeds.map(upgrading)).contains_key("upgrade"));
+}
+
 /// Only one seed in seven has both groups and late rules.
 #[test]
 #[ignore = "a sweep of the long tier"]

@@ -60,6 +60,7 @@ fn visit(tx: &mut Evaluation<'_>, tenant: u64) -> Result<u64, Abort> {
 
 #[test]
 fn a_deploy_places_its_new_tables_under_load() {
+    show_chosen_logs();
     let first = || Kit::new().workload(|random| visit(random.below(5)));
     // Only a cluster that can get further nodes has zones, as one of processes does.
     let kit = first().deploying(with_reviews(first())).nodes(6).spares(1).groups(2);

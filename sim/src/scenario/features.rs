@@ -20,6 +20,9 @@ pub struct FeaturesConfig {
     pub feed: Option<String>,
     /// Whether an operator places keys that are about to be written, if the groups have zones.
     pub late_rules: bool,
+    /// Whether the cluster begins at the level of the last release, unless `world.first_level` names
+    /// an earlier one, and each node supports this release's only from some moment of the load on.
+    pub upgrade: bool,
     /// Whether plain clients run the library's state machines for quorum reads and paging, as the
     /// library's client and those of a kit always do. Otherwise each read is one request, and a strict
     /// one takes a promise.

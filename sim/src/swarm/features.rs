@@ -12,6 +12,7 @@ const COLD: f64 = 0.3;
 const LIVE_QUERIES: f64 = 0.3;
 const FEED: f64 = 0.3;
 const LATE_RULES: f64 = 0.6;
+const UPGRADE: f64 = 0.4;
 const LASTING_FAULT: f64 = 1.0 / 3.0;
 const LIBRARY_CLIENT: f64 = 0.5;
 
@@ -34,6 +35,7 @@ pub(super) fn draw(scenario: &mut Scenario, world: SwarmWorld, seed: Seed) {
     features.cold |= seed.stream("swarm.cold").chance(COLD);
     features.live_queries |= seed.stream("swarm.live").chance(LIVE_QUERIES);
     features.late_rules |= seed.stream("swarm.late-rules").chance(LATE_RULES);
+    features.upgrade |= seed.stream("swarm.upgrade").chance(UPGRADE);
     if seed.stream("swarm.feed").chance(FEED) {
         features.feed.get_or_insert_with(|| OWN_TABLE.to_owned());
     }

@@ -50,6 +50,8 @@ pub(super) enum Fault {
     ClockStep { node: usize, by_ns: i64 },
     /// Other code is installed on a machine: its node has the code at its next start.
     Install { node: usize, registry: usize },
+    /// A node supports the level of this release from now on.
+    Upgrade { node: usize },
     /// A change of the members is requested.
     Change { node: usize, change: Change },
 }

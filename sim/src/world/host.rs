@@ -30,6 +30,7 @@ use std::sync::Arc;
 
 use plimsoll::id::{GroupId, NodeId};
 use plimsoll::time::Hlc;
+use plimsoll_core::thunk::{Level, Registry, registry_at};
 use plimsoll_engine::engine::{Call, Effect, Engine, Gate, Input, Write};
 use plimsoll_invariants::Violation;
 use plimsoll_protocol::config::{Membership, NodeConfig};
@@ -98,6 +99,10 @@ pub(super) struct Host {
     thunk_factor: f64,
     /// Whether code was installed since its node last started.
     has_new_code: bool,
+    /// Whether its node does not declare the level of this release yet.
+    withholds_level: bool,
+    /// The thunks with which the node has started, while it runs without that declaration.
+    withheld: Option<Arc<Registry>>,
     /// The counters of earlier nodes on this machine.
     counted: Counters,
     breaches: Vec<Breach>,
@@ -205,6 +210,8 @@ impl Host {
             has_ended_itself: false,
             thunk_factor: 1.0,
             has_new_code: false,
+            withholds_level: false,
+            withheld: None,
             counted: Counters::default(),
             breaches: Vec::new(),
             dump: None,
@@ -284,7 +291,11 @@ impl Host {
 
     /// Makes the first step of a new node.
     pub(super) fn start(&mut self, time_us: u64, outside: &mut Outside) {
-        let registry = self.storage.registry();
+        let mut registry = self.storage.registry();
+        if self.withholds_level {
+            self.withheld = Some(Arc::clone(&registry));
+            registry = Arc::new(registry_at(Registry::clone(&registry), Level::FLOOR));
+        }
         if let (Some(bug), Some(running)) = (outside.bug, &mut self.running) {
             running.engine.plant(bug);
         }

@@ -121,6 +121,10 @@ impl<C: Clients> World<C> {
                 self.hosts[node].install(Arc::clone(&self.registries[registry]));
                 count(outside, "install");
             }
+            Fault::Upgrade { node } => {
+                self.hosts[node].upgrade(time_us, outside);
+                count(outside, "upgrade");
+            }
             Fault::Change { node, change } => {
                 if self.hosts[node].change(time_us, change, outside) {
                     count(outside, "membership-change-asked");

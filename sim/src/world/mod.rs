@@ -67,7 +67,7 @@ use plimsoll_protocol::LogEntry;
 use plimsoll_protocol::config::{Membership, NodeConfig, Start};
 use plimsoll_protocol::host::first_membership;
 use plimsoll_workload::check::WatermarkSample;
-use plimsoll_workload::random::Seed;
+use plimsoll_workload::random::{Seed, Stream};
 use xxhash_rust::xxh3::xxh3_64;
 
 pub use crash::Crash;
@@ -254,6 +254,9 @@ impl<C: Clients> World<C> {
         if let Some(number) = scenario.world.first_level {
             world.begin_at(Level::new(number));
         }
+        if scenario.features.upgrade {
+            world.upgrade_under_load(scenario, seed.stream("upgrade"));
+        }
         if let Some(damage) = scenario.faults.damage {
             world.let_rot(damage, seed.stream("rot"));
         }
@@ -278,10 +281,7 @@ impl<C: Clients> World<C> {
         let number = self.registries.len();
         self.registries.push(registry);
         let install = Fault::Install { node, registry: number };
-        let at_us = us(at_s * 1e3);
-        // Before other events of the same moment, so that a node that starts then has the code.
-        let place = self.plan.partition_point(|(planned_us, _)| *planned_us < at_us);
-        self.plan.insert(place, (at_us, install));
+        self.plan_first(us(at_s * 1e3), install);
         self.keeps_journals.get_or_insert(true);
     }
 
@@ -289,6 +289,24 @@ impl<C: Clients> World<C> {
     /// of the crashes do, and none in a world where code is [installed](World::install).
     pub fn lose_journals(&mut self) {
         self.keeps_journals = Some(false);
+    }
+
+    /// Plans a fault before all others of the same moment, so that a node that starts then has it.
+    fn plan_first(&mut self, at_us: u64, fault: Fault) {
+        let place = self.plan.partition_point(|(planned_us, _)| *planned_us < at_us);
+        self.plan.insert(place, (at_us, fault));
+    }
+
+    /// Keeps the cluster at the level of the last release until each node has been upgraded, at a
+    /// moment of its own within the load. Until then all nodes write that release's formats.
+    fn upgrade_under_load(&mut self, scenario: &Scenario, mut random: Stream) {
+        self.begin_at(self.outside.first_level.min(Level::FLOOR));
+        let last_s = random.unit() * scenario.world.load_s;
+        for node in 0..self.hosts.len() {
+            self.hosts[node].withhold_level();
+            let at_s = if node == 0 { last_s } else { random.unit() * last_s };
+            self.plan_first(us(at_s * 1e3), Fault::Upgrade { node });
+        }
     }
 
     fn begin_at(&mut self, level: Level) {

@@ -166,10 +166,13 @@ impl StallMonitor {
                     self.on_progress(subject, time_us);
                 }
             }
-            (Some(asked), _) => self.refused.push(Asked {
-                until_us: time_us + REFUSAL_US,
-                ..asked
-            }),
+            (Some(asked), answer) => {
+                tracing::debug!(place = asked.node, ?answer, "a submission has got no outcome");
+                self.refused.push(Asked {
+                    until_us: time_us + REFUSAL_US,
+                    ..asked
+                });
+            }
             (None, _) => {}
         }
     }

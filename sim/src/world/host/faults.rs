@@ -179,6 +179,8 @@ impl Host {
             has_ended_itself: false,
             thunk_factor: 1.0,
             has_new_code: false,
+            withholds_level: false,
+            withheld: None,
             counted: Counters::default(),
             breaches: Vec::new(),
             dump: None,
@@ -293,6 +295,21 @@ impl Host {
     pub(in crate::world) fn install(&mut self, registry: Arc<Registry>) {
         self.storage.install(registry);
         self.has_new_code = true;
+    }
+
+    /// Keeps the node from declaring the level of this release, before its first step.
+    pub(in crate::world) fn withhold_level(&mut self) {
+        self.withholds_level = true;
+    }
+
+    /// Ends that. The process goes on, so that an upgrade takes nothing from the budget of faults.
+    pub(in crate::world) fn upgrade(&mut self, time_us: u64, outside: &mut Outside) {
+        self.withholds_level = false;
+        if let Some(registry) = self.withheld.take()
+            && self.running.is_some()
+        {
+            self.step(time_us, 0, Input::Load(registry), outside);
+        }
     }
 
     /// Gives the node other code, before its first step.

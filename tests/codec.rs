@@ -177,7 +177,7 @@ fn assert_within_limits(frame: &Frame) {
             }
             Message::Forward(forward) => assert_transaction(&forward.transaction),
             Message::Ask(_) | Message::Promised(_) | Message::Host(_) => {}
-            Message::LegacyFetch(_) | Message::LegacyGone(_) => {}
+            Message::LegacyFetch(_) | Message::LegacyGone(_) | Message::LegacyDeclared(_) => {}
             Message::Fetch(_) | Message::Prepare(_) | Message::Accepted(_) | Message::Outbid(_) => {}
         }
     }

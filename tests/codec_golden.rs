@@ -15,7 +15,7 @@ use plimsoll_core::lattice::{Digest, Row};
 use plimsoll_core::record::Submitted;
 use plimsoll_core::transaction::{Footprint, Record, ThunkId, Transaction};
 use plimsoll_protocol::frame::{Frame, FrameError};
-use plimsoll_protocol::message::{Append, Declaration, Declared, Message, legacy};
+use plimsoll_protocol::message::{Append, Message, legacy};
 
 /// The bytes of a golden file: hexadecimal digits; spaces and what follows `#` is for the reader.
 fn bytes_of(text: &str) -> Vec<u8> {
@@ -137,9 +137,9 @@ fn declarations_of_version_2_are_written_and_read_as_ever() {
         name: "bank/transfer".into(),
         version,
     };
-    let declared = Declared {
+    let declared = legacy::Declared {
         epoch: Epoch::new(300),
-        declarations: vec![Declaration {
+        declarations: vec![legacy::Declaration {
             node: NodeId::new(2),
             stamp: Hlc::from_bits(1 << 33),
             thunks: vec![thunk(3), thunk(251)],
@@ -149,7 +149,7 @@ fn declarations_of_version_2_are_written_and_read_as_ever() {
     };
     let golden = bytes_of(include_str!("golden/declared-v2.hex"));
     let (cluster, from) = (ClusterId::new(7), NodeId::new(2));
-    let messages = vec![Message::Declared(declared)];
+    let messages = vec![Message::LegacyDeclared(declared)];
     let mut written = Vec::new();
     Frame::encode(cluster, from, &messages, &mut written).expect("small");
     assert!(

@@ -265,6 +265,7 @@ fn declared() -> impl Strategy<Value = Declared> {
                 stamp,
                 thunks: thunks.into_iter().collect(),
                 blocked,
+                build: None,
             })
             .collect(),
         known,

@@ -343,7 +343,7 @@ impl Cluster {
     pub(crate) fn declare(&mut self, id: NodeId, thunks: &[ThunkId]) {
         let thunks: BTreeSet<ThunkId> = thunks.iter().cloned().collect();
         let thunks = thunks.into_iter().collect();
-        self.step(id, Input::Declare { thunks });
+        self.step(id, Input::Declare { thunks, build: None });
     }
 
     pub(crate) fn read(&mut self, at: NodeId, mode: ReadMode) -> RequestId {

@@ -5,7 +5,7 @@ use plimsoll::encode_value;
 use plimsoll::prelude::*;
 use plimsoll::schedule::{JOBS, JobId};
 use plimsoll::thunk::Thunk;
-use plimsoll_core::record::{Keys, Submitted, legacy};
+use plimsoll_core::record::{Keys, Rules, Submitted, legacy};
 use plimsoll_core::thunk::job::Run;
 use plimsoll_core::thunk::{Guarded, Guards};
 use plimsoll_core::transaction::{Footprint, Outcome, ThunkId, Transaction};
@@ -43,7 +43,9 @@ impl Log {
 
     fn append(&mut self, call: Submitted) -> Outcome {
         let id = id_made_at_ms(self.ms, 0);
-        self.evaluate(client::admit_submitted(self.executor.registry(), id, call).unwrap())
+        let mut transaction = client::admit_submitted(self.executor.registry(), id, call).unwrap();
+        transaction.header.rules = transaction.header.rules.min(Rules::Level3);
+        self.evaluate(transaction)
     }
 
     fn get(&self, key: &Key) -> Option<Value> {

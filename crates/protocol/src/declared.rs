@@ -15,7 +15,7 @@
 use std::collections::BTreeMap;
 
 use super::config::Profile;
-use super::message::{Declaration, Declared};
+use super::message::{Declaration, Declared, DeclaredBuild};
 use plimsoll_core::id::{Epoch, NodeId};
 use plimsoll_core::limits::DECLARED_BYTES_MAX;
 use plimsoll_core::thunk::build::Build;
@@ -92,19 +92,21 @@ impl Declarations {
         }
     }
 
-    /// Notes that this node has these thunks from now on, ascending.
-    pub(crate) fn declare(&mut self, thunks: Vec<ThunkId>) {
-        self.note_build(self.own, &thunks);
-        let declared = self.known.get(&self.own).map(|declaration| &declaration.thunks);
-        if self.unstamped.is_some() || declared != Some(&thunks) {
+    /// Notes that this node has this build and these thunks from now on, ascending.
+    pub(crate) fn declare(&mut self, thunks: Vec<ThunkId>, build: Option<DeclaredBuild>) {
+        self.note_build(self.own, build);
+        let own = self.known.get(&self.own);
+        let is_declared = own.is_some_and(|own| own.thunks == thunks && own.build == build);
+        if self.unstamped.is_some() || !is_declared {
             self.unstamped = Some(thunks);
         }
     }
 
-    fn note_build(&mut self, node: NodeId, thunks: &[ThunkId]) {
-        self.builds.remove(&node);
-        self.builds
-            .extend(thunks.iter().find_map(Build::of_declared).map(|build| (node, build)));
+    fn note_build(&mut self, node: NodeId, declared: Option<DeclaredBuild>) {
+        match declared {
+            Some(DeclaredBuild { build, switches }) => self.builds.insert(node, (build, switches)),
+            None => self.builds.remove(&node),
+        };
     }
 
     pub(crate) fn build_of(&self, node: NodeId) -> Option<(Build, u32)> {
@@ -164,6 +166,9 @@ impl Declarations {
             stamp,
             thunks,
             blocked,
+            build: self
+                .build_of(node)
+                .map(|(build, switches)| DeclaredBuild { build, switches }),
         };
         let before = self.keep(declaration);
         assert!(before.is_none_or(|before| before.stamp < stamp), "a stamp twice");
@@ -172,7 +177,7 @@ impl Declarations {
 
     /// Keeps a newer declaration of a node, and returns the one before.
     fn keep(&mut self, declaration: Declaration) -> Option<Declaration> {
-        self.note_build(declaration.node, &declaration.thunks);
+        self.note_build(declaration.node, declaration.build);
         let thunks = declaration.thunks.iter();
         self.common = thunks
             .map(|thunk| (hash_of_name(thunk.name.as_bytes()), thunk.clone()))
@@ -336,9 +341,7 @@ impl Declarations {
         let is_of_all = |thunk: &ThunkId| members.iter().all(|member| self.is_declared_by(*member, thunk));
         // A learner of another build follows, whatever its tables are like.
         let has_switched = self.build_of(self.own).is_some_and(|(_, switches)| switches > 0);
-        let counts = |thunk: &&ThunkId| {
-            Build::of_declared(thunk).is_none() && !(has_switched && thunk.name.starts_with(MAINTENANCE_PREFIX))
-        };
+        let counts = |thunk: &&ThunkId| !(has_switched && thunk.name.starts_with(MAINTENANCE_PREFIX));
         let own = self.known.get(&self.own)?.thunks.iter().filter(counts);
         let stopping = blocked.iter().filter(|thunk| !self.is_declared_by(learner, thunk));
         stopping
@@ -411,7 +414,7 @@ mod tests {
 
     fn declared(number: u32, stamp: u64, thunks: &[ThunkId]) -> Declarations {
         let mut declarations = Declarations::new(node(number));
-        declarations.declare(thunks.to_vec());
+        declarations.declare(thunks.to_vec(), None);
         declarations.stamp(hlc(stamp));
         declarations
     }
@@ -461,7 +464,7 @@ mod tests {
             "what each has, again because both were under way at once, and that it has come"
         );
         assert_eq!(talk(&mut a, &mut b, 60_000), 0);
-        b.declare(vec![old.clone(), new.clone()]);
+        b.declare(vec![old.clone(), new.clone()], None);
         b.stamp(hlc(12));
         let nodes = vec![node(1)];
         let lacking = Verdict::Lacking {
@@ -471,7 +474,7 @@ mod tests {
         assert_eq!(judge(&b, &new, &[1, 2]), lacking);
         assert_eq!(talk(&mut a, &mut b, 60_000), 2);
         assert_eq!(judge(&a, &old, &[1, 2]), Verdict::Known);
-        b.declare(vec![old, new]);
+        b.declare(vec![old, new], None);
         assert!(!b.wants_stamp(), "nothing has changed");
     }
 
@@ -495,7 +498,7 @@ mod tests {
         talk(&mut a, &mut restarted, 2_000);
         assert_eq!(judge(&restarted, &old, &[1, 2]), Verdict::Known);
         a.on_declared(node(2), late, |_| true);
-        a.declare(vec![old, new.clone()]);
+        a.declare(vec![old, new.clone()], None);
         a.stamp(hlc(30));
         assert_eq!(judge(&a, &new, &[1, 2]), Verdict::Known);
         assert_eq!(talk(&mut a, &mut restarted, 3_000), 2);
@@ -543,7 +546,7 @@ mod tests {
             Declarations::new(node(1)),
             declared(2, 10, std::slice::from_ref(&other)),
         );
-        a.declare(vec![other.clone(), own.clone()]);
+        a.declare(vec![other.clone(), own.clone()], None);
         assert_eq!(judge(&a, &own, &[1, 2]), Verdict::Awaited);
         talk(&mut a, &mut b, 0);
         assert_eq!(judge(&a, &other, &[1, 2]), Verdict::Known);

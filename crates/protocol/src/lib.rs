@@ -154,6 +154,7 @@ pub enum Input {
     Declare {
         /// Names and versions.
         thunks: Vec<ThunkId>,
+        build: Option<message::DeclaredBuild>,
     },
     /// An operator asks for a change of the members, of the coordinators, or of what is evaluated.
     Change {

@@ -13,6 +13,7 @@ use plimsoll_core::encoding::{Decode, Encode};
 use plimsoll_core::groups::{Mismatch, PairSum};
 use plimsoll_core::key::Value;
 use plimsoll_core::record::Skip;
+use plimsoll_core::thunk::build::Build;
 
 use super::decree::{Answer, Ballot, Decree};
 use super::hello::{Acquaintance, Chain, Hello};
@@ -51,8 +52,8 @@ pub enum Message {
     SnapshotRequest(SnapshotRequest),
     /// A piece of a snapshot.
     SnapshotChunk(SnapshotChunk),
-    /// Which node has which code.
-    Declared(Declared),
+    /// Only on the wire, see [`legacy`].
+    LegacyDeclared(legacy::Declared),
     /// Identifies the sender. It is the first message of every frame.
     Hello(Hello),
     /// The nodes that the sender has met.
@@ -72,6 +73,8 @@ pub enum Message {
     Logged(Append),
     /// The sender does not serve the requested part of the stream, from memory or from its log.
     Gone(Gone),
+    /// Which node has which code.
+    Declared(Declared),
 }
 
 impl Message {
@@ -98,6 +101,7 @@ impl Message {
             Self::Promised(promised) => promised.epoch,
             Self::LegacyFetch(fetch) => fetch.epoch,
             Self::LegacyGone(gone) => gone.epoch,
+            Self::LegacyDeclared(declared) => declared.epoch,
             // It holds in every epoch.
             Self::Host(_) => Epoch::FIRST,
         }
@@ -284,7 +288,7 @@ pub struct Declared {
     pub known: Vec<(NodeId, Hlc)>,
 }
 
-/// The thunks that one node has, and the thunk that stops its evaluation.
+/// The code that one node has, and the thunk that stops its evaluation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Declaration {
     /// The node that declares.
@@ -297,6 +301,16 @@ pub struct Declaration {
     /// The node's evaluation has stopped before a record of this thunk, which is not registered
     /// there. More records of this thunk do no further harm.
     pub blocked: Option<ThunkId>,
+    /// `None` for a node of an embedded database, or one without a program.
+    pub build: Option<DeclaredBuild>,
+}
+
+/// The build that a node runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+pub struct DeclaredBuild {
+    pub build: Build,
+    /// How many switches the node has applied.
+    pub switches: u32,
 }
 
 /// "A client of mine wants this transaction, and I issue no timestamps. Issue a record of it." The

@@ -110,7 +110,11 @@ pub fn validate(message: &Message) -> Result<(), InvalidMessage> {
         Message::Decided(decided) => validate_decree(&decided.decree),
         // A request for a stream may name any place in any stream, and so may the answer that the
         // part is gone.
-        Message::Fetch(_) | Message::Gone(_) | Message::LegacyFetch(_) | Message::LegacyGone(_) => Ok(()),
+        Message::Fetch(_)
+        | Message::Gone(_)
+        | Message::LegacyFetch(_)
+        | Message::LegacyGone(_)
+        | Message::LegacyDeclared(_) => Ok(()),
         Message::SnapshotRequest(request) => at_most(
             "bytes of a snapshot cursor",
             request.cursor.len(),

@@ -126,6 +126,7 @@ impl Watcher {
                 | Message::Gone(_)
                 | Message::LegacyFetch(_)
                 | Message::LegacyGone(_)
+                | Message::LegacyDeclared(_)
                 | Message::SnapshotRequest(_)
                 | Message::SnapshotChunk(_)
                 | Message::Declared(_)

@@ -286,6 +286,7 @@ impl Outside {
                 Message::Logged(_)
                 | Message::Gone(_)
                 | Message::LegacyGone(_)
+                | Message::LegacyDeclared(_)
                 | Message::SnapshotRequest(_)
                 | Message::SnapshotChunk(_)
                 | Message::Declared(_)

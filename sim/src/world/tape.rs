@@ -272,6 +272,7 @@ fn cargo_of(message: &Message) -> Cargo {
         | Message::Gone(_)
         | Message::LegacyFetch(_)
         | Message::LegacyGone(_)
+        | Message::LegacyDeclared(_)
         | Message::SnapshotRequest(_)
         | Message::SnapshotChunk(_) => Cargo::Repair,
         Message::Prepare(_) | Message::Promise(_) | Message::Accept(_) | Message::Accepted(_) | Message::Outbid(_) => {

@@ -7,9 +7,45 @@ mod first;
 
 use plimsoll_core::codec;
 use plimsoll_engine::executor::Chunk;
-use plimsoll::id::{Epoch, NodeId};
+use plimsoll::id::{Epoch, GroupId, NodeId, TransactionId};
+use plimsoll_core::groups::{Claim, Mode, Region};
+use plimsoll_core::record::{Class, Encoding, Header, Keys, Placement, Rules, Skip, Submitted, Trust, Voiding};
+use plimsoll_core::thunk::build::Build;
+use plimsoll_core::transaction::{Content, Footprint, Record, ThunkId, Transaction};
+use plimsoll_protocol::Acceptor;
 use plimsoll_protocol::{LogEntry, Recovered, SyncMark};
 use plimsoll::time::Hlc;
+
+/// A record with every part of a header, and a vote for a voiding.
+fn in_encoding(encoding: Encoding) -> [LogEntry; 2] {
+    let (epoch, hlc, group, build) = (Epoch::FIRST, Hlc::from_bits(1 << 40), GroupId::FIRST, Build::of_hash(7));
+    let name = "pay".into();
+    let call = Submitted::new(ThunkId { name, version: 1 }, "xy".into(), Keys::in_group(group));
+    let mut transaction = Transaction::new(TransactionId::from_u128(1), call, Footprint::new().write("k"));
+    let placement = Placement {
+        home: Some(group),
+        open_in: Some(group),
+        runner: Some(group),
+        is_chained: true,
+        is_everywhere: true,
+        late_rules: Some(2),
+        claims: vec![Claim { group, mode: Mode::Both, region: Region::Partition(5) }],
+    };
+    transaction.header = Header {
+        rules: Rules::LATEST,
+        build: Some(build),
+        content: Some(Content::from_bits(9)),
+        trust: Trust::AllBut(vec![NodeId::new(3)].into()),
+        placement: placement.into(),
+        encoding,
+    };
+    let records = vec![Record { hlc, transaction }.into()];
+    let waits_before = Some(Skip::voiding(Voiding::From(hlc, Class::Held(build, group)), encoding));
+    [
+        LogEntry::Records { epoch, coordinator: NodeId::new(1), records },
+        LogEntry::Vote { epoch, acceptor: Acceptor { waits_before, ..Acceptor::new() } },
+    ]
+}
 
 fn entries() -> Vec<Vec<u8>> {
     let (epoch, at) = (Epoch::FIRST, Hlc::from_bits(1 << 40));
@@ -23,9 +59,10 @@ fn entries() -> Vec<Vec<u8>> {
             positions: vec![(NodeId::new(1), at)],
         },
     ];
-    let encoded = entries.iter().map(|entry| {
+    let entries = entries.into_iter().chain([Encoding::Legacy, Encoding::Tagged].into_iter().flat_map(in_encoding));
+    let encoded = entries.map(|entry| {
         let mut bytes = Vec::new();
-        codec::encode_plain(entry, &mut bytes);
+        codec::encode_plain(&entry, &mut bytes);
         bytes
     });
     encoded.collect()
@@ -35,7 +72,16 @@ libfuzzer_sys::fuzz_target!(init: first::put("decode_entry", entries()), |bytes:
     if let Ok(entry) = codec::decode_plain::<LogEntry>(bytes) {
         let mut again = Vec::new();
         codec::encode_plain(&entry, &mut again);
-        assert_eq!(codec::decode_plain::<LogEntry>(&again).as_ref(), Ok(&entry));
+        let decoded = codec::decode_plain::<LogEntry>(&again).expect("it was just encoded");
+        // The legacy encoding sorts marks among the reads. No node accepts a footprint out of order.
+        let is_in_order = |footprint: &Footprint| footprint.reads.is_sorted_by(|one, next| one < next);
+        let has_sorted_reads = |record: &std::sync::Arc<Record>| {
+            let transaction = &record.transaction;
+            is_in_order(&transaction.footprint) && transaction.header.placement.claims.is_sorted_by(|one, next| one < next)
+        };
+        if entry.records().iter().all(has_sorted_reads) {
+            assert_eq!(decoded, entry);
+        }
         let recovered = Recovered::from_entries([entry]);
         assert!(recovered.ceiling() <= Hlc::MAX);
     }

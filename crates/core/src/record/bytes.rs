@@ -195,3 +195,106 @@ impl<Context> Decode<Context> for Submitted {
 }
 
 bincode::impl_borrow_decode!(Submitted);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::{decode_plain, encoded_len, plain_value};
+    use crate::groups::{Claim, Mode, Region};
+    use crate::id::GroupId;
+    use crate::record::Keys;
+    use crate::thunk::build::Build;
+    use crate::thunk::{FootprintError, Guards, Put, Registry, Stages, Terms};
+    use crate::transaction::Record;
+
+    /// The call of a program, as its coordinator has stamped it.
+    fn usual(encoding: Encoding) -> Transaction {
+        let name = "pay".into();
+        let call = Submitted::new(ThunkId { name, version: 7 }, "xy".into(), Keys::Declared);
+        let mut transaction = Transaction::new(TransactionId::from_u128(1), call, Footprint::new().write("k"));
+        transaction.header.build = Some(Build::of_hash(0x0102_0304_0506));
+        transaction.header.content = Some(Content::from_bits(9));
+        transaction.header.encoding = encoding;
+        transaction
+    }
+
+    fn placed(encoding: Encoding) -> Transaction {
+        let (mut transaction, group) = (usual(encoding), GroupId::new(2));
+        transaction.header.trust = Trust::Nobody(group);
+        let placement = &mut *transaction.header.placement;
+        placement.home = Some(GroupId::FIRST);
+        placement.runner = Some(group);
+        placement.claims.push(Claim {
+            group,
+            mode: Mode::Both,
+            region: Region::Partition(5),
+        });
+        transaction
+    }
+
+    /// These bytes are logged, so they are part of the format.
+    #[test]
+    fn records_keep_their_bytes() {
+        for (transaction, bytes) in [
+            (
+                usual(Encoding::Legacy),
+                &b"\x01\x10plimsoll.wrapped\x01\x08\x1d\x07\x03payxy\
+                   \x01\x0d\xff\xff\xff\x01\x02\x03\x04\x05\x06\0\0\0\x09\0\x01\x01k"[..],
+            ),
+            (
+                usual(Encoding::Tagged),
+                b"\x01\xff\x3c\x01\x03pay\x07\x02xy\x01\x01k\x04\x01\x02\x03\x04\x05\x06\x09\0\0\0",
+            ),
+            (
+                placed(Encoding::Tagged),
+                b"\x01\xff\xfc\x01\x03pay\x07\x02xy\x01\x01k\x04\x01\x02\x03\x04\x05\x06\x09\0\0\0\
+                  \x01\x01\0\x01\x02\0\0\0\x01\x02\x02\0\x05\x01\x02\x02",
+            ),
+        ] {
+            assert_eq!(plain_value(&transaction), Value::new(bytes));
+            assert_eq!(decode_plain(bytes), Ok(transaction));
+        }
+    }
+
+    #[test]
+    fn a_record_is_smaller_than_in_the_legacy_encoding_and_than_its_weight() {
+        for make in [usual, placed] {
+            let [old, new] = [Encoding::Legacy, Encoding::Tagged].map(make);
+            assert!(encoded_len(&new) < encoded_len(&old));
+            let (hlc, transaction) = (crate::time::Hlc::MAX, old);
+            let record = Record { hlc, transaction };
+            assert!(encoded_len(&record) <= record.weight());
+        }
+    }
+
+    #[test]
+    fn a_part_of_a_later_release_is_an_error() {
+        let mut bytes = plain_value(&placed(Encoding::Tagged)).as_bytes().to_vec();
+        let second_flags = bytes.len() - 3;
+        bytes[second_flags] |= 2;
+        let error = decode_plain::<Transaction>(&bytes).unwrap_err();
+        assert!(error.to_string().contains("later release"), "{error}");
+    }
+
+    #[test]
+    fn a_client_can_send_nothing_that_the_legacy_encoding_would_take_for_a_header() {
+        let registry = Registry::with_builtins();
+        let put = crate::codec::encode_value(&Put { entries: Vec::new() }).unwrap();
+        for key in [&b"\xff\xff@x\x02"[..], &[0xff; 13]] {
+            let seen = plain_value(&(0_u64, vec![(key, false)], Vec::<u8>::new()));
+            let guards: Guards = decode_plain(seen.as_bytes()).unwrap();
+            let terms = Terms {
+                stages: Some(Stages {
+                    guards,
+                    reason: None,
+                    expiry: None,
+                }),
+                ..Terms::new(Keys::Declared)
+            };
+            let refused = registry.footprint_of(&Submitted::on_terms(ThunkId::of::<Put>(), put.clone(), terms));
+            assert!(matches!(refused, Err(FootprintError::System { .. })), "{refused:?}");
+        }
+        let (wrapper, arguments) = legacy::wrap(&Submitted::new(ThunkId::of::<Put>(), put, Keys::Open));
+        assert!(registry.footprint_of(&Submitted::bare(wrapper, arguments)).is_err());
+    }
+}

@@ -11,6 +11,10 @@ use crate::encoding::{Decode, Encode};
 use crate::id::{GroupId, NodeId};
 use crate::transaction::Transaction;
 
+/// What the [bytes](Trust::to_bytes) of a trust begin with.
+pub(super) const NOBODY: u8 = 0;
+pub(super) const ALL_BUT: u8 = 1;
+
 /// The order of the variants is their stored format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Trust {
@@ -30,6 +34,18 @@ impl Trust {
             Self::All => true,
             Self::AllBut(absent) => !absent.contains(&node),
             Self::Nobody(_) => false,
+        }
+    }
+
+    /// What the class of a voiding is a hash of, so these bytes cannot change.
+    pub(super) fn to_bytes(&self) -> Vec<u8> {
+        match self {
+            Self::All => Vec::new(),
+            Self::AllBut(nodes) => {
+                let numbers = nodes.iter().flat_map(|node| node.number().to_be_bytes());
+                [ALL_BUT].into_iter().chain(numbers).collect()
+            }
+            Self::Nobody(group) => vec![NOBODY, group.number() as u8],
         }
     }
 }

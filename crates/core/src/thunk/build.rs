@@ -13,7 +13,6 @@ use crate::thunk::job::MAINTENANCE_PREFIX;
 use crate::transaction::ThunkId;
 
 pub(crate) const BUILD_BYTES: usize = 6;
-const DECLARED: &str = "plimsoll.build.";
 const SWITCH: &str = "plimsoll.switch";
 /// It lies among the keys of levels, which every group keeps and no backup holds.
 const ACTIVE: &[u8] = b"\xff\xfflevel.build";
@@ -30,19 +29,6 @@ impl Build {
 
     pub fn bits(self) -> u64 {
         self.0.iter().fold(0, |bits, byte| bits << 8 | u64::from(*byte))
-    }
-
-    /// What a node of this build declares among its thunks once it has applied so many switches.
-    /// Declarations of 0.2.0 have no other room for it.
-    pub fn declared(self, switches: u32) -> ThunkId {
-        ThunkId {
-            name: format!("{DECLARED}{self}").into(),
-            version: switches,
-        }
-    }
-
-    pub fn of_declared(thunk: &ThunkId) -> Option<(Self, u32)> {
-        Some((thunk.name.strip_prefix(DECLARED)?.parse().ok()?, thunk.version))
     }
 }
 

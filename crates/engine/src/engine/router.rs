@@ -564,12 +564,15 @@ impl<C: Caller> Engine<C> {
                 let frame = self.cx.frame(messages);
                 step.emit(Effect::Send { to, frame });
             }
-            protocol::Effect::Persist { mark, entries } => match self.levels.prepare_for(&self.cx, &entries) {
+            protocol::Effect::Persist { mark, entries } => match self.levels.prepare_for(&self.cx.pipeline, &entries) {
                 Ok(()) => self.log.add(mark, entries),
-                Err(error) => self.halt(
-                    step,
-                    format!("cannot record the cluster's level in the data directory: {error}"),
-                ),
+                Err(error) => {
+                    self.log.abandon();
+                    self.halt(
+                        step,
+                        format!("cannot record the cluster's level in the data directory: {error}"),
+                    );
+                }
             },
             protocol::Effect::Reply { request, reply } => self.on_reply(step, request, reply),
             protocol::Effect::Read { request, at, query } => match self.callers.take(request) {

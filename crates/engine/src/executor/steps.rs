@@ -379,9 +379,10 @@ impl<V: Versions> SerialExecutor<V> {
             Decision::Discarded(effects) | Decision::Ready(Source::Journal(effects)) => return Ok(effects),
             Decision::Ready(Source::Thunk) => known().inspect(count).map_or_else(run, Ok)?,
             Decision::Ready(Source::StandIn) => run().unwrap_or_else(|_| Effects::void()),
-            Decision::Awaited(build) => {
+            // This build's code for the thunk is not the one that the record needs.
+            Decision::Awaited(_) => {
                 return Err(UnknownThunk {
-                    thunk: build.declared(0),
+                    thunk: transaction.call.thunk.clone(),
                     versions: Vec::new(),
                 });
             }

@@ -86,6 +86,7 @@ pub(crate) fn sized_fetch(fetch: &legacy::Fetch, bytes_max: u32) -> Fetch {
 fn write_level_6(message: &mut Message, sender: NodeId) {
     *message = match message {
         Message::Fetch(fetch) => Message::LegacyFetch(unsized_fetch(fetch)),
+        Message::Declared(declared) => Message::LegacyDeclared((&*declared).into()),
         Message::Gone(gone) => Message::LegacyGone(legacy::Gone {
             epoch: gone.epoch,
             coordinator: gone.coordinator,
@@ -130,6 +131,7 @@ fn write_level_6(message: &mut Message, sender: NodeId) {
 
 fn read_level_6(message: &mut Message) {
     *message = match message {
+        Message::LegacyDeclared(declared) => Message::Declared((&*declared).into()),
         Message::LegacyFetch(fetch) => Message::Fetch(sized_fetch(fetch, FETCH_BYTES)),
         Message::Host(HostMessage::LegacyInquire(group, id, question)) => Message::Host(HostMessage::Inquire {
             group: *group,

@@ -197,6 +197,7 @@ impl GroupState {
             id: record.transaction.id,
             thunk: thunk.clone(),
             is_registered: process.declarations.has(thunk),
+            awaited_build: None,
         })
     }
 

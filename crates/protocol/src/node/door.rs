@@ -450,7 +450,11 @@ impl GroupState {
             | Message::Gone(_)
             | Message::SnapshotChunk(_)
             | Message::Acquainted(_) => is_known(),
-            Message::Hello(_) | Message::Host(_) | Message::LegacyFetch(_) | Message::LegacyGone(_) => false,
+            Message::Hello(_)
+            | Message::Host(_)
+            | Message::LegacyFetch(_)
+            | Message::LegacyGone(_)
+            | Message::LegacyDeclared(_) => false,
         }
     }
 

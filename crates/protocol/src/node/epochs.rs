@@ -187,6 +187,7 @@ impl GroupState {
             | Message::Gone(_)
             | Message::LegacyFetch(_)
             | Message::LegacyGone(_)
+            | Message::LegacyDeclared(_)
             | Message::SnapshotRequest(_)
             | Message::SnapshotChunk(_)
             | Message::Declared(_)

@@ -309,7 +309,7 @@ impl GroupState {
             | Message::Host(_) => {
                 unreachable!("taken in before")
             }
-            Message::LegacyFetch(_) | Message::LegacyGone(_) => self.count_stranger(),
+            Message::LegacyFetch(_) | Message::LegacyGone(_) | Message::LegacyDeclared(_) => self.count_stranger(),
         }
     }
 

@@ -17,6 +17,7 @@ use super::hosted::Promises;
 use super::moves::Moves;
 use super::stops::Stops;
 use super::{Allowance, History, Period, Process, Stop, Succession};
+use crate::message::DeclaredBuild;
 use plimsoll_core::id::{Epoch, NodeId};
 use plimsoll_core::lattice::Row;
 use plimsoll_core::record::Skip;
@@ -203,8 +204,8 @@ impl Epochs {
 
 impl Replica {
     /// Notes that these thunks are registered here from now on.
-    pub(super) fn on_declare(&mut self, process: &mut Process, thunks: Vec<ThunkId>) {
-        process.declarations.declare(thunks);
+    pub(super) fn on_declare(&mut self, process: &mut Process, thunks: Vec<ThunkId>, build: Option<DeclaredBuild>) {
+        process.declarations.declare(thunks, build);
         self.evaluation.retry();
     }
 

@@ -3,6 +3,8 @@
 //! This is the node's health, as far as the node itself can know it. The driver adds what the disk
 //! and the process have to report.
 
+mod legacy;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
@@ -93,7 +95,7 @@ pub enum Standing {
 }
 
 /// The transaction before which evaluation has stopped at a node.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Stop {
     /// Its place, which [`Change::Skip`](crate::Change::Skip) takes.
     pub at: Timestamp,
@@ -104,13 +106,16 @@ pub struct Stop {
     /// Whether the node has that thunk. If it has, the transaction ended the process each time that
     /// it was evaluated.
     pub is_registered: bool,
+    /// The build whose result it waits for, if no member runs that build.
+    #[doc(hidden)]
+    pub awaited_build: Option<Build>,
 }
 
 impl fmt::Display for Stop {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { at, id, thunk, .. } = self;
-        match Build::of_declared(thunk) {
-            Some((build, _)) => write!(
+        match self.awaited_build {
+            Some(build) => write!(
                 f,
                 "transaction {id} waits for the result of build {build}; start every member, with any build; if that \
                  does not help, restart one node with build {build}; if that build is lost, restart one with \
@@ -311,13 +316,5 @@ impl GroupState {
     pub(crate) fn resting(&self, process: &Process, now: Monotonic) -> BTreeMap<NodeId, Rest> {
         let succession = &self.epochs.succession;
         succession.resting(&process.liveness, now, &self.config.profile)
-    }
-}
-
-#[doc(hidden)]
-impl Stop {
-    /// The build for which a blocked node waits.
-    pub fn awaited_build(&self) -> Option<Build> {
-        Build::of_declared(&self.thunk).map(|(build, _)| build)
     }
 }

@@ -48,7 +48,7 @@ impl GroupState {
             Input::ChunkTaken(taken) => self.on_chunk_taken(now, taken),
             Input::ChunkServed { to, epoch, bytes } => self.on_chunk_served(process, raw, to, epoch, bytes, effects),
             Input::Restored { bound } => self.on_restored(process, bound, effects),
-            Input::Declare { thunks } => self.replica.on_declare(process, thunks),
+            Input::Declare { thunks, build } => self.replica.on_declare(process, thunks, build),
             Input::Submit { request, transaction } => {
                 asked = Some((request, self.on_submit(process, now, request, transaction)))
             }

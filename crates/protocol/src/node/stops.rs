@@ -62,6 +62,7 @@ impl Stops {
             id: transaction.id,
             thunk: call.thunk.clone(),
             is_registered,
+            awaited_build: None,
         })
     }
 

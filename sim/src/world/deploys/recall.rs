@@ -36,7 +36,7 @@ impl<C: Clients> World<C> {
         standings: &[(usize, Standing)],
     ) -> bool {
         let blocked = standings.iter().filter_map(|(node, standing)| match standing {
-            Standing::Blocked(stop) => Some((stop.at, *node, stop.awaited_build()?)),
+            Standing::Blocked(stop) => Some((stop.at, *node, stop.awaited_build?)),
             _ => None,
         });
         let Some((record, first, build)) = blocked.min() else {

@@ -9,6 +9,7 @@ use crate::groups::keys::{PREFIX, group_of};
 use crate::groups::{Claim, Mode, Region};
 use crate::id::{GroupId, NodeId};
 use crate::key::Key;
+use crate::record::trust::{ALL_BUT, NOBODY};
 use crate::record::{Header, Placement, Trust};
 use crate::thunk::build::{BUILD_BYTES, Build};
 use crate::transaction::{Content, Footprint};
@@ -16,10 +17,6 @@ use crate::transaction::{Content, Footprint};
 const BUILD: [u8; 3] = [0xff; 3];
 /// What that mark holds if it names no build.
 const NO_BUILD: Build = Build([0; BUILD_BYTES]);
-
-/// What the trust begins with. [`Trust::All`] has no bytes.
-const NOBODY: u8 = 0;
-const ALL_BUT: u8 = 1;
 
 const EVERYWHERE: u8 = b'e';
 const HOME: u8 = b'h';
@@ -56,7 +53,7 @@ pub(super) fn add(footprint: Footprint, header: &Header) -> Footprint {
     );
     if let Some(content) = header.content {
         let build = header.build.unwrap_or(NO_BUILD);
-        let trust = trust_bytes(&header.trust);
+        let trust = header.trust.to_bytes();
         let mark = Key::joined([&BUILD, &build.0, &content.bits().to_be_bytes(), &trust]);
         marked.reads.push(mark);
     }
@@ -131,9 +128,11 @@ fn note(key: &Key, placement: &mut Placement) -> bool {
         (OPEN, []) if placement.open_in.is_none() => placement.open_in = Some(group),
         (RUNNER, []) if placement.runner.is_none() => placement.runner = Some(group),
         (CHAIN, []) if placement.runner == Some(group) => placement.is_chained = true,
-        (LATE_RULES, &[a, b, c, d]) if placement.late_rules.is_none() => {
+        (LATE_RULES, &[a, b, c, d])
+            if placement.late_rules.is_none() && placement.home.is_none_or(|home| home == group) =>
+        {
             placement.late_rules = Some(u32::from_be_bytes([a, b, c, d]));
-            placement.home.get_or_insert(group);
+            placement.home = Some(group);
         }
         (CLAIM, _) => match parse_claim(group, rest) {
             Some(claim) => placement.claims.push(claim),
@@ -150,7 +149,8 @@ fn parse_claim(group: GroupId, bytes: &[u8]) -> Option<Claim> {
     let mode = modes.into_iter().find(|known| mode_byte(*known) == *mode)?;
     let region = match *kind {
         PARTITION => Region::Partition(u64::from_be_bytes(rest.try_into().ok()?)),
-        _ => Region::Prefix(Key::new(rest)),
+        TABLE => Region::Prefix(Key::new(rest)),
+        _ => return None,
     };
     Some(Claim { group, mode, region })
 }
@@ -179,17 +179,6 @@ fn parse_build(key: &Key) -> Option<(Build, Content, Trust)> {
         _ => return None,
     };
     Some((Build(*build), Content::from_bits(u32::from_be_bytes(*content)), trust))
-}
-
-pub(crate) fn trust_bytes(trust: &Trust) -> Vec<u8> {
-    match trust {
-        Trust::All => Vec::new(),
-        Trust::AllBut(nodes) => {
-            let numbers = nodes.iter().flat_map(|node| node.number().to_be_bytes());
-            [ALL_BUT].into_iter().chain(numbers).collect()
-        }
-        Trust::Nobody(group) => vec![NOBODY, group.number() as u8],
-    }
 }
 
 /// At least the weight of the marks for `header`.

@@ -2,30 +2,26 @@
 //! upgraded from that release writes it until its level has risen.
 //!
 //! It has only an id, a thunk, arguments and a footprint. The terms and the rules hide in the
-//! arguments of a pretended thunk (`wrapper.rs`), and the rest of the header among the keys that the
+//! arguments of a pretended thunk (`submitted/legacy.rs`), and the rest of the header among the keys that the
 //! record reads (`marks.rs`). A decree of that release likewise has no room for a voiding
-//! (`voiding.rs`). Tests: `tests/compat/programs/records.rs`.
+//! (`skip/legacy.rs`). Tests: `tests/compat/programs/records.rs`.
 
 mod marks;
-mod voiding;
-mod wrapper;
 
 use bincode::de::Decoder;
 use bincode::de::read::Reader;
 use bincode::error::DecodeError;
 
 use super::header::{Encoding, Header};
-use super::submitted::Form;
+use super::submitted::{Form, legacy as wrapper};
 use crate::codec::encoded_len;
 use crate::encoding::{Decode, Encode, text_of};
 use crate::id::TransactionId;
 use crate::key::Value;
 use crate::transaction::{Footprint, ThunkId, Transaction};
 
-pub(crate) use marks::{is_mark, trust_bytes};
-pub use voiding::ShortClass;
-pub(super) use voiding::{disguise, voiding_in};
-pub(crate) use wrapper::{Declaration, content_of_stages, is_wrapper};
+pub(crate) use marks::is_mark;
+pub(crate) use wrapper::{Declaration, is_wrapper};
 pub use wrapper::{Unconverted, WRAPPER_NAME, content_of_guarded, unwrap, wrap, wrapper};
 
 /// A transaction as those releases have it.

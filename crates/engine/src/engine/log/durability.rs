@@ -19,6 +19,8 @@ pub(crate) struct Durability {
     /// A flush that waits for this mark. Versions become durable no earlier than the log entries
     /// that were written before their batch.
     flush: Option<(SyncMark, Flush)>,
+    /// Whether entries were left out, so that later ones would stand behind a gap.
+    is_abandoned: bool,
 }
 
 impl Durability {
@@ -30,6 +32,7 @@ impl Durability {
             unpruned_bytes: 0,
             prune_bytes,
             flush: None,
+            is_abandoned: false,
         }
     }
 
@@ -49,7 +52,15 @@ impl Durability {
         }
     }
 
+    /// Writes nothing more, as if the process had crashed.
+    pub(crate) fn abandon(&mut self) {
+        self.is_abandoned = true;
+    }
+
     pub(crate) fn write_out(&mut self) -> Option<Write> {
+        if self.is_abandoned {
+            return None;
+        }
         let (mark, entries) = (self.mark, self.unwritten.take());
         (!entries.is_empty()).then_some(Write::Entries { mark, entries })
     }
@@ -81,6 +92,7 @@ impl Durability {
 
     /// If a prune is due, counts it as done and returns the bytes that were logged since the last.
     pub(crate) fn take_prune(&mut self) -> Option<usize> {
-        (self.unpruned_bytes >= self.prune_bytes).then(|| std::mem::take(&mut self.unpruned_bytes))
+        let is_due = self.unpruned_bytes >= self.prune_bytes && !self.is_abandoned;
+        is_due.then(|| std::mem::take(&mut self.unpruned_bytes))
     }
 }

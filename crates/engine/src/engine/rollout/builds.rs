@@ -27,6 +27,7 @@ use plimsoll_core::thunk::job::MAINTENANCE_PREFIX;
 use plimsoll_core::time::{Hlc, Monotonic, Now};
 use plimsoll_core::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_protocol::host::HostInput;
+use plimsoll_protocol::message::DeclaredBuild;
 use plimsoll_protocol::node::{Node, Standing};
 use plimsoll_protocol::{Doubt, Input, Refusal, Reply};
 
@@ -135,10 +136,11 @@ impl Builds {
 
     /// What the node declares to its peers.
     pub(crate) fn declaration(&self, cx: &Context) -> HostInput {
-        let build = cx.registry.build().map(|build| build.declared(self.declared));
-        let mut thunks = Vec::from_iter(cx.registry.ids().cloned().chain(build));
+        let switches = self.declared;
+        let build = cx.registry.build().map(|build| DeclaredBuild { build, switches });
+        let mut thunks = Vec::from_iter(cx.registry.ids().cloned());
         thunks.sort();
-        HostInput::Node(Input::Declare { thunks })
+        HostInput::Node(Input::Declare { thunks, build })
     }
 
     /// Takes what the worker has published since the last call, if anything.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::engine::context::Context;
+use crate::engine::state::pipeline::Pipeline;
 use plimsoll_core::record::Encoding;
 use plimsoll_core::thunk::Level;
 use plimsoll_core::time::{Monotonic, Now};
@@ -51,15 +52,70 @@ impl Levels {
     /// learnt of a level first may send what an earlier release cannot read, and that release must
     /// refuse the directory rather than take the log for damaged.
     #[inline]
-    pub(crate) fn prepare_for(&mut self, cx: &Context, entries: &[LogEntry]) -> Result<(), StoreError> {
+    pub(crate) fn prepare_for(&mut self, pipeline: &Pipeline, entries: &[LogEntry]) -> Result<(), StoreError> {
         if self.prepared == Encoding::at(Level::CURRENT) {
             return Ok(());
         }
         let needed = entries.iter().map(LogEntry::encoding).max().unwrap_or_default();
         if needed > self.prepared {
-            cx.pipeline.notes().try_raise_level(needed.level())?;
+            pipeline.notes().try_raise_level(needed.level())?;
             self.prepared = needed;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::replica::{Format, Identity, Notes};
+    use plimsoll_core::id::{ClusterId, Epoch, GroupId, NodeId, StorageId};
+    use plimsoll_core::record::{Skip, Voiding};
+    use plimsoll_core::time::{Hlc, Timestamp};
+    use plimsoll_core::transaction::Record;
+    use plimsoll_protocol::Acceptor;
+    use plimsoll_store::disk::SimulatedDisk;
+
+    /// The level of a directory of 0.5.0 once it has been prepared for this entry.
+    fn level_after(entry: LogEntry) -> u32 {
+        let disk = Arc::new(SimulatedDisk::new(1));
+        let identity = Identity {
+            cluster: ClusterId::new(1),
+            node: NodeId::new(1),
+            storage: StorageId::new(1),
+        };
+        identity.create(&*disk).unwrap();
+        Identity::raise_format(&*disk, Format::of(Level::FLOOR)).unwrap();
+        let notes = Notes::with_journal(Arc::clone(&disk) as _, Hlc::ZERO, None, Hlc::ZERO).unwrap();
+        let pipeline = Pipeline::new(Arc::default(), notes);
+        Levels::default().prepare_for(&pipeline, &[entry]).unwrap();
+        Identity::format(&*disk).unwrap().unwrap().level().number()
+    }
+
+    #[test]
+    fn the_format_rises_before_the_first_entry_that_the_last_release_cannot_read() {
+        let at = Timestamp::last_at(Hlc::from_bits(9));
+        for (encoding, level) in [(Encoding::Legacy, 6), (Encoding::Tagged, 7)] {
+            let mut transaction = crate::testing::transaction(1);
+            transaction.header.encoding = encoding;
+            let records = LogEntry::Records {
+                epoch: Epoch::FIRST,
+                coordinator: at.node,
+                records: vec![Arc::new(Record {
+                    hlc: at.hlc,
+                    transaction,
+                })],
+            };
+            assert_eq!(level_after(LogEntry::Of(GroupId::FIRST, Box::new(records))), level);
+
+            let acceptor = Acceptor {
+                waits_before: Some(Skip::voiding(Voiding::Record(at), encoding)),
+                ..Acceptor::new()
+            };
+            let epoch = Epoch::FIRST;
+            assert_eq!(level_after(LogEntry::Vote { epoch, acceptor }), level);
+        }
     }
 }

@@ -439,7 +439,8 @@ pub(super) fn blocked_by_build(cx: &Context, following: &Following, now: Monoton
         Some(Standing::Blocked(Stop {
             at: wanted.at,
             id: transaction.id,
-            thunk: wanted.build.declared(0),
+            thunk: transaction.call.thunk.clone(),
+            awaited_build: Some(wanted.build),
             is_registered: false,
         }))
     })

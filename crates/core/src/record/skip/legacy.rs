@@ -1,9 +1,9 @@
-//! A voiding as the skip of a record by a node that does not exist. The number of that node holds
+//! How release 0.5.0 encodes a voiding: as the skip of a record by a node that does not exist. The number of that node holds
 //! the kind of the voiding and some bits of its class.
 
+use super::{Class, Voiding};
 use crate::encoding::{Decode, Encode};
 use crate::id::{GroupId, NodeId};
-use crate::record::{Class, Voiding};
 use crate::time::Timestamp;
 
 /// The first bits of that number. The voiding of one record has the inverse of its node's number.
@@ -18,7 +18,7 @@ const BUILD_BITS: u32 = 0x1f_ffff;
 pub struct ShortClass(u32);
 
 impl ShortClass {
-    pub(in crate::record) fn of(class: Class) -> Self {
+    pub(super) fn of(class: Class) -> Self {
         match class {
             Class::All(build) => Self(TRUSTING | (build.bits() as u32 >> 2)),
             Class::AllBut(_, hash) => Self(TRUSTING | (hash as u32 >> 2)),
@@ -27,12 +27,12 @@ impl ShortClass {
         }
     }
 
-    pub(in crate::record) fn held_by(self) -> Option<GroupId> {
+    pub(super) fn held_by(self) -> Option<GroupId> {
         (self.0 >> 29 == HELD >> 29).then(|| GroupId::new(self.0 & 0xff))
     }
 }
 
-pub(in crate::record) fn disguise(voiding: Voiding) -> Timestamp {
+pub(super) fn disguise(voiding: Voiding) -> Timestamp {
     let node = NodeId::new(match voiding {
         Voiding::Record(at) => !at.node.number(),
         Voiding::From(_, class) => ShortClass::of(class).0,
@@ -42,7 +42,7 @@ pub(in crate::record) fn disguise(voiding: Voiding) -> Timestamp {
 }
 
 /// The reverse; `None` for the skip of a real record.
-pub(in crate::record) fn voiding_in(skip: Timestamp, exists: impl Fn(NodeId) -> bool) -> Option<Voiding> {
+pub(super) fn voiding_in(skip: Timestamp, exists: impl Fn(NodeId) -> bool) -> Option<Voiding> {
     if exists(skip.node) {
         return None;
     }

@@ -1,4 +1,5 @@
-//! The pretended thunks in whose arguments a call, its terms and its rules travel.
+//! How releases up to 0.5.0 encode a call: with its terms and rules in the arguments of a pretended
+//! thunk.
 //!
 //! The first byte of a wrapper holds its kind in the lowest two bits, and the stamp of its rules in
 //! the next three. In the short kinds, the thunk's version and the length of its name follow with a
@@ -6,10 +7,12 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::{Form, Submitted};
 use crate::codec::{self, DecodeError};
 use crate::encoding::text_of;
 use crate::key::Value;
-use crate::record::{Form, Keys, Rules, Submitted, Terms};
+use crate::record::rules::Rules;
+use crate::record::terms::{Keys, Terms};
 use crate::thunk::{Evaluation, Guarded, Thunk};
 use crate::transaction::{Abort, Content, ThunkId};
 
@@ -26,8 +29,8 @@ const STAMP_OF_6: u8 = 0b1_1100;
 const STAMP_BITS: u8 = STAMP_OF_6;
 
 /// What a wrapper adds to the name and the arguments of its thunk, apart from its terms.
-pub(super) const SHORT_BYTES: usize = WRAPPER_NAME.len() + 3;
-pub(super) const GENERAL_BYTES: usize = WRAPPER_NAME.len() + 12;
+pub(in crate::record) const SHORT_BYTES: usize = WRAPPER_NAME.len() + 3;
+pub(in crate::record) const GENERAL_BYTES: usize = WRAPPER_NAME.len() + 12;
 
 /// A [`Guarded`] call of level 2, which is evaluated by rules of its own, or a wrapper that cannot
 /// be decoded, which aborts.
@@ -93,7 +96,7 @@ pub fn wrap(call: &Submitted) -> (ThunkId, Value) {
     wrap_under(call, Rules::Level3)
 }
 
-pub(super) fn unwrap_with_rules(thunk: ThunkId, arguments: Value) -> (Submitted, Rules) {
+pub(in crate::record) fn unwrap_with_rules(thunk: ThunkId, arguments: Value) -> (Submitted, Rules) {
     if !is_wrapper(&thunk) {
         let call = Submitted::bare(thunk, arguments);
         // A switch has no wrapper, and names its rules by its version.
@@ -119,7 +122,7 @@ pub(super) fn unwrap_with_rules(thunk: ThunkId, arguments: Value) -> (Submitted,
     (Submitted { thunk, arguments, form }, Rules::Bare)
 }
 
-pub(super) fn wrap_under(call: &Submitted, rules: Rules) -> (ThunkId, Value) {
+pub(in crate::record) fn wrap_under(call: &Submitted, rules: Rules) -> (ThunkId, Value) {
     let Submitted { thunk, arguments, form } = call;
     let short_kind = match form {
         Form::Bare => return (thunk.clone(), arguments.clone()),

@@ -2,6 +2,8 @@
 //!
 //! The order of fields and variants is their stored format.
 
+mod legacy;
+
 use std::cmp::Ordering;
 
 use bincode::de::Decoder;
@@ -9,8 +11,8 @@ use bincode::de::read::Reader;
 use bincode::enc::Encoder;
 use bincode::error::{DecodeError, EncodeError};
 
+use self::legacy::ShortClass;
 use super::header::Encoding;
-use super::legacy::{self, ShortClass};
 use super::trust::Trust;
 use crate::encoding::{Decode, Encode};
 use crate::id::{GroupId, NodeId};
@@ -139,7 +141,7 @@ impl Class {
         match trust {
             Trust::All => Self::All(build),
             Trust::AllBut(_) => {
-                let hash = xxhash_rust::xxh3::xxh3_64_with_seed(&legacy::trust_bytes(trust), build.bits());
+                let hash = xxhash_rust::xxh3::xxh3_64_with_seed(&trust.to_bytes(), build.bits());
                 Self::AllBut(build, hash)
             }
             Trust::Nobody(group) => Self::Held(build, *group),
@@ -182,6 +184,64 @@ impl Voiding {
             Self::Record(record) => record == at,
             Self::From(from, class) => {
                 from <= at.hlc && (class.is(build, &Trust::All) || class.is(build, &transaction.header.trust))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::{decode_plain, plain_value};
+
+    const BUILD: u64 = 0x1234_5678_9abc;
+
+    fn at(node: u32) -> Timestamp {
+        let (hlc, node) = (Hlc::from_bits(9), NodeId::new(node));
+        Timestamp { hlc, node }
+    }
+
+    fn trusts() -> [Trust; 3] {
+        let absent = vec![NodeId::new(3)].into();
+        [Trust::All, Trust::AllBut(absent), Trust::Nobody(GroupId::new(2))]
+    }
+
+    /// These bytes are logged, and the history of a cluster is a hash over them.
+    #[test]
+    fn skips_keep_their_bytes() {
+        let (build, from) = (Build::of_hash(BUILD), Hlc::from_bits(9));
+        let [all, _, held] = trusts().map(|trust| Voiding::From(from, Class::of(build, &trust)));
+        let old = |voiding| Skip::voiding(voiding, Encoding::Legacy);
+        for (skip, bytes) in [
+            (Skip::Record(at(2)), &b"\x09\x02"[..]),
+            (old(Voiding::Record(at(2))), b"\x09\xfc\xfd\xff\xff\xff"),
+            (old(all), b"\x09\xfc\xaf\x26\x9e\x95"),
+            (old(held), b"\x09\xfc\x02\xbc\x9a\xd8"),
+            (Skip::Void(Voiding::Record(at(2))), b"\xff\x00\x09\x02"),
+            (Skip::Void(held), b"\xff\x01\x09\x02\x12\x34\x56\x78\x9a\xbc\x02"),
+        ] {
+            assert_eq!(plain_value(&skip).as_bytes(), bytes, "{skip:?}");
+            assert_eq!(decode_plain(bytes), Ok(skip));
+        }
+    }
+
+    #[test]
+    fn a_voiding_names_the_same_records_in_both_encodings() {
+        let (build, other) = (Build::of_hash(BUILD), Build::of_hash(BUILD + 4));
+        let exists = |node: NodeId| node.number() <= 3;
+        assert_eq!(Skip::Record(at(2)).as_voiding(exists), None);
+        for encoding in [Encoding::Legacy, Encoding::Tagged] {
+            let decreed = |voiding| Skip::voiding(voiding, encoding).as_voiding(exists).unwrap();
+            assert_eq!(decreed(Voiding::Record(at(2))), Voiding::Record(at(2)));
+            for trust in trusts() {
+                let Voiding::From(_, class) = decreed(Voiding::From(at(2).hlc, Class::of(build, &trust))) else {
+                    panic!("{trust:?}");
+                };
+                assert_eq!(class.held_by(), Class::of(build, &trust).held_by());
+                assert!(!class.is(other, &trust));
+                for asked in trusts() {
+                    assert_eq!(class.is(build, &asked), asked == trust);
+                }
             }
         }
     }

@@ -1,6 +1,8 @@
 //! A call as a client submits it: a thunk, its arguments, and the terms of its evaluation.
 
-use super::legacy::{self, Unconverted};
+pub(super) mod legacy;
+
+use self::legacy::Unconverted;
 use super::terms::{Keys, Retry, Terms};
 use crate::codec::encoded_len;
 use crate::id::TransactionId;

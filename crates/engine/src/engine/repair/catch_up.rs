@@ -46,14 +46,20 @@ impl CatchUp {
             .damage()
             .archive()
             .is_some_and(|log| log.is_complete_above(group, fetch.after));
+        // A replica that has lost its rows can send no snapshot, and may be waiting for one from
+        // this very peer.
+        let has_lost_rows = healing.damage_of(group).is_some_and(|condition| condition.is_lost);
         if !has_records || cx.holder(group).is_none() {
             // The log was pruned, or a snapshot has left a hole in it, or the replica is quarantined.
-            return answer(cx, group, request, None, now, effects);
+            // A refusal would make the peer wait for a snapshot from here, whereas silence lets it
+            // ask the next member.
+            if !has_lost_rows {
+                answer(cx, group, request, None, now, effects);
+            }
+            return;
         }
-        // A replica that has lost its rows can send no snapshot, and may itself be waiting for one
-        // from this peer. So its log is served however much the peer lacks.
-        let is_snapshot_quicker = !retention.may_replay(cx, resources, (group, peer), fetch.after, now.monotonic);
-        if is_snapshot_quicker && !healing.has_lost_store() {
+        if !has_lost_rows && !retention.may_replay(cx, resources, (group, peer), fetch.after, now.monotonic) {
+            // The peer lacks so much that a snapshot is quicker.
             return answer(cx, group, request, None, now, effects);
         }
         if fetch.bytes_max == 0 {

@@ -61,6 +61,12 @@ impl Healing {
         self.is_log_damaged || !self.replicas.is_empty()
     }
 
+    /// The replica of a group, if it has damage for which it needs a peer.
+    pub(super) fn damage_of(&self, group: GroupId) -> Option<&Condition> {
+        let condition = &self.replicas.get(&group)?.condition;
+        (condition.damage.is_some() || condition.is_lost).then_some(condition)
+    }
+
     /// Whether a record waits for a block that may yet be patched.
     pub(super) fn is_blocked(&self) -> bool {
         self.conditions().any(|one| one.blocked.is_some() && !one.is_lost)

@@ -164,7 +164,9 @@ impl Repair {
         now: Monotonic,
     ) -> Write {
         let (floor, mut restated) = cx.host.restate(&cx.root);
-        let floor = self.retention.lower_floor(cx, resources, (floor, bytes), now);
+        let floor = self
+            .retention
+            .lower_floor(cx, resources, &self.healing, (floor, bytes), now);
         let floor = self.healing.floor_of_damaged_log(cx, &mut restated).unwrap_or(floor);
         Write::Prune { floor, restated }
     }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use super::healing::Healing;
 use crate::engine::admission::resources::Resources;
 use crate::engine::context::Context;
 use plimsoll_core::handoff::SnapshotRequest;
@@ -90,6 +91,7 @@ impl Retention {
         &mut self,
         cx: &Context,
         resources: &Resources<C>,
+        healing: &Healing,
         (floor, bytes): (Hlc, usize),
         now: Monotonic,
     ) -> Hlc {
@@ -105,12 +107,15 @@ impl Retention {
                 .iter()
                 .filter(|((of, _), lease)| *of == group && now < lease.until);
             let leased = Vec::from_iter(leases.map(|((_, peer), _)| *peer));
+            // A damaged replica may be unable to send a snapshot, and a lagging peer may have the
+            // only sound copy of its rows. That peer needs the log in order to catch up.
+            let is_damaged = healing.damage_of(group).is_some();
             for peer in node.holders().iter().chain(&leased) {
                 let need = self.needs.entry((group, *peer)).or_default();
                 *need = (*need).max(node.row_of(*peer).map_or(Hlc::ZERO, |row| row.flushed));
                 let missed = self.withheld.iter().filter(|(floor, _)| floor > need);
                 let missed_bytes: usize = missed.map(|(_, bytes)| bytes).sum();
-                if leased.contains(peer) || *need >= self.applied && missed_bytes <= bytes_max {
+                if leased.contains(peer) || *need >= self.applied && (missed_bytes <= bytes_max || is_damaged) {
                     lowest = lowest.min(*need);
                 }
             }

@@ -165,6 +165,7 @@ enum Phase {
 pub(crate) fn is_of_nodes(transaction: &Transaction) -> bool {
     let name = transaction.call.thunk.clone().name;
     transaction.is_submitted_by_nodes()
+        || name == Level::THUNK
         || divergence::is_trigger(transaction)
         || name.starts_with(MAINTENANCE_PREFIX)
         || [Administer::NAME, Advance::NAME].contains(&&*name)
@@ -484,8 +485,7 @@ impl<C: Clients> World<C> {
                 let request = self.outside.requests.take(slot);
                 self.note(time_us, EventKind::Request, node.into(), request.call);
                 self.outside.record(|tape| tape.on_request(time_us, request.call));
-                self.stalls
-                    .on_request(time_us, &self.hosts[usize::from(node)], &request);
+                self.stalls.on_request(time_us, &self.hosts, node.into(), &request);
                 self.note_lead(time_us, node.into(), &request);
                 self.hosts[usize::from(node)].on_request(time_us, request, &mut self.outside);
             }

@@ -146,8 +146,13 @@ impl StallMonitor {
         }
     }
 
-    pub(super) fn on_request(&mut self, time_us: u64, host: &Host, request: &ClientRequest) {
-        if let RequestBody::Submit { .. } = request.body {
+    pub(super) fn on_request(&mut self, time_us: u64, hosts: &[Host], node: usize, request: &ClientRequest) {
+        // After a rollback, clients of the other build call thunks that no node has any more. Such a
+        // call can never commit, however sound the cluster is.
+        if let RequestBody::Submit { call, .. } = &request.body
+            && hosts.iter().any(|host| host.has_thunk(&call.thunk))
+        {
+            let host = &hosts[node];
             let asked = Asked {
                 node: host.place(),
                 groups: host.groups_of(&request.body),

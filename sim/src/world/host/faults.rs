@@ -8,7 +8,7 @@ use plimsoll::thunk::Registry;
 use plimsoll_core::groups::Layout;
 use plimsoll_core::time::{Hlc, Monotonic, Timestamp};
 use plimsoll_core::transaction::Record;
-use plimsoll_core::transaction::Transaction;
+use plimsoll_core::transaction::{ThunkId, Transaction};
 use plimsoll_engine::engine::{Budget, Call, Engine, Gate, Input};
 use plimsoll_protocol::config::{Membership, NodeConfig};
 use plimsoll_protocol::host::Restart;
@@ -323,6 +323,11 @@ impl Host {
         self.engine()
             .flat_map(Engine::nodes)
             .find_map(|(_, node)| node.transaction_at(at))
+    }
+
+    /// Whether its node has this thunk, or will have it at its next start.
+    pub(in crate::world) fn has_thunk(&self, thunk: &ThunkId) -> bool {
+        self.engine().any(|engine| engine.registry().contains(thunk)) || self.storage.registry().contains(thunk)
     }
 
     pub(in crate::world) fn has_new_code(&self) -> bool {

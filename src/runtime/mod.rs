@@ -60,6 +60,8 @@ pub use setup::failure::OpenError;
 
 // What the signatures above need of the private crates.
 pub use plimsoll_core::codec::{DecodeError, EncodeError, Kind};
+pub use plimsoll_core::groups::SeatingError;
+pub use plimsoll_core::lattice::Digest;
 pub use plimsoll_core::thunk::Level;
 pub use plimsoll_core::transaction::{Content, Settlement};
 pub use plimsoll_engine::client::NotSubmitted;
@@ -71,5 +73,5 @@ pub use plimsoll_engine::replica::Repair;
 pub use plimsoll_protocol::config::InvalidProfile;
 pub use plimsoll_protocol::hello::{Chain, Unwelcome};
 pub use plimsoll_protocol::node::{Counters, Rest, Standing, Stop};
-pub use plimsoll_protocol::{ChangeError, Divergence, Doubt, Placement, Trace};
+pub use plimsoll_protocol::{ChangeError, Divergence, Doubt, Placement, SyncMark, Trace};
 pub use plimsoll_store::{StoreError, TableSizes};

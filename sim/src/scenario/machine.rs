@@ -34,7 +34,7 @@ pub struct NamedCalibration {
     /// The name of a bundled calibration, or the path of a file.
     pub name: String,
     /// What was loaded.
-    pub costs: Arc<Calibration>,
+    pub(crate) costs: Arc<Calibration>,
 }
 
 impl TryFrom<String> for NamedCalibration {

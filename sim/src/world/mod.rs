@@ -161,14 +161,15 @@ enum Phase {
     Settled(Hlc),
 }
 
-/// Whether no client of the workload submits such a transaction: it is for jobs, tables, a feed, a switch or a divergence.
+/// Whether no client of the workload submits such a transaction: it is for jobs, tables, a feed,
+/// a switch, a level or a divergence.
 pub(crate) fn is_of_nodes(transaction: &Transaction) -> bool {
-    let name = transaction.call.thunk.clone().name;
+    let name = transaction.call.thunk.name.as_str();
     transaction.is_submitted_by_nodes()
         || name == Level::THUNK
         || divergence::is_trigger(transaction)
         || name.starts_with(MAINTENANCE_PREFIX)
-        || [Administer::NAME, Advance::NAME].contains(&&*name)
+        || [Administer::NAME, Advance::NAME].contains(&name)
 }
 
 impl<C: Clients> World<C> {

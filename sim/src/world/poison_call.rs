@@ -59,7 +59,7 @@ impl PoisonCall {
         let Some(build) = call
             .header
             .build
-            .filter(|_| !call.call.thunk.clone().name.starts_with(RESERVED_PREFIX))
+            .filter(|_| !call.call.thunk.name.starts_with(RESERVED_PREFIX))
         else {
             return false;
         };

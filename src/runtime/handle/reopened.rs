@@ -57,7 +57,7 @@ impl Plimsoll {
         if !content.may_be(transaction.call.content()) {
             // The home of a call without declared keys knows the forms that earlier releases gave
             // it.
-            if self.registry().finds_keys(&transaction.call.thunk.clone()) {
+            if self.registry().finds_keys(&transaction.call.thunk) {
                 return Ok(None);
             }
             settlement.outcome = Outcome::Aborted(Abort::IdTaken { first: effective });

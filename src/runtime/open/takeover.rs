@@ -110,7 +110,7 @@ fn first_of_other_code<'a>(
     });
     let edited = BTreeSet::from_iter(pasts.iter().flat_map(|past| code.edited_since(&past.code)));
     let found = records.find(|record| match has_only_bodies {
-        true => edited.contains(&record.1.call.thunk.clone()),
+        true => edited.contains(&record.1.call.thunk),
         false => !pasts
             .iter()
             .any(|past| past.provenance.reproduces(Some(program.build), *record)),

@@ -17,7 +17,7 @@ pub fn is_of_restore(marker: &Value) -> bool {
     marker.as_bytes() != IMPORTING.as_bytes()
 }
 
-/// Whether a call, in or out of a wrapper, is of a thunk that restores use. This decodes little.
+/// Whether a call is of a thunk that restores use. This decodes little.
 pub fn may_restore(intent: &Intent) -> bool {
     matches!(&*intent.thunk.name, Administer::NAME | Restoring::NAME | Erase::NAME)
 }

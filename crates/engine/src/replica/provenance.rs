@@ -1,7 +1,7 @@
 //! Which program has run the records in a replica's log.
 //!
 //! A result that may have been acknowledged is never computed again by other code. So whoever runs
-//! such a record a second time needs evidence that the code is the same: the record's mark, or this
+//! such a record a second time needs evidence that the code is the same: the record's build, or this
 //! file. Only an operator can vouch for code without that. See
 //! `docs/internals/storage.md#the-journal`. Tests: `tests/advice/`.
 
@@ -29,7 +29,7 @@ const FILE: (&str, [u8; 8]) = ("provenance", *b"proven01");
 pub struct Program {
     /// The hash of its executable. By this an offline tool recognises a build that has a name.
     pub executable: u64,
-    /// A node's build. That of an embedded database appears in no mark.
+    /// A node's build. That of an embedded database appears in no record.
     pub build: Build,
 }
 

@@ -145,7 +145,7 @@ impl GroupState {
         let record = Arc::new(Record { hlc, transaction });
         let node = self.config.id;
         tracing::trace!(
-            target: LOG_TARGET, %node, id = %record.transaction.id, at = %Timestamp { hlc, node }, thunk = %record.transaction.call.thunk.clone(),
+            target: LOG_TARGET, %node, id = %record.transaction.id, at = %Timestamp { hlc, node }, thunk = %record.transaction.call.thunk,
             "transaction issued"
         );
         if let Some(request) = request {

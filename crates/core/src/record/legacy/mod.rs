@@ -2,9 +2,9 @@
 //! upgraded from that release writes it until its level has risen.
 //!
 //! It has only an id, a thunk, arguments and a footprint. The terms and the rules hide in the
-//! arguments of a pretended thunk (`submitted/legacy.rs`), and the rest of the header among the keys that the
+//! arguments of a pretended thunk (`submitted/legacy/`), and the rest of the header among the keys that the
 //! record reads (`marks.rs`). A decree of that release likewise has no room for a voiding
-//! (`skip/legacy.rs`). Tests: `tests/compat/programs/records.rs`.
+//! (`skip/legacy/`). Tests: `tests/compat/programs/records.rs`.
 
 mod marks;
 

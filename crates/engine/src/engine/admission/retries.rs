@@ -65,7 +65,7 @@ impl Retries {
             && transaction.call.is_declared_by_program()
     }
 
-    /// Begins the look-up for a call that is marked with the active build. It refuses the call
+    /// Begins the look-up for a call that names the active build. It refuses the call
     /// before the first switch, and while this node does not know the time of the last one.
     pub(crate) fn begin(
         &mut self,

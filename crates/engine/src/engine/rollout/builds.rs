@@ -1,7 +1,7 @@
-//! Which build the engine takes for the active one: it marks calls, switches, and reports.
+//! Which build the engine takes for the active one: it stamps calls, switches, and reports.
 //!
-//! None of this is needed for safety. A wrong mark makes a call void, and each switch checks the
-//! one before it.
+//! None of this is needed for safety. A call that names the wrong build is void, and each switch
+//! checks the one before it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

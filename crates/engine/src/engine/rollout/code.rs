@@ -48,7 +48,7 @@ impl CodeWatch {
             return;
         }
         for (at, record) in &batch.records {
-            if let Some(last) = self.superseded.get_mut(&record.transaction.call.thunk.clone()) {
+            if let Some(last) = self.superseded.get_mut(&record.transaction.call.thunk) {
                 *last = (last.0.max(at.hlc), now);
             }
         }

@@ -194,7 +194,7 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
 /// finds its keys, or it reads outcomes.
 pub(crate) fn read_by_dry_run(transaction: &Transaction, registry: &Registry) -> Option<Query> {
     let Footprint { reads, ranges, writes } = &transaction.footprint;
-    let is_declared = !registry.finds_keys(&transaction.call.thunk.clone())
+    let is_declared = !registry.finds_keys(&transaction.call.thunk)
         && !Resolve::is(&transaction.call.thunk)
         && !registry.is_query(&transaction.call.thunk);
     is_declared.then(|| Query {

@@ -91,7 +91,7 @@ impl Writers {
 
     pub(super) fn of_key(&self, key: &Key) -> impl Iterator<Item = &Timestamp> {
         let of_partition = self.partition_of(key).and_then(|hash| self.partitions.get(&hash));
-        // Keys of the system are always named, and most are marks.
+        // Keys of the system are always named, and no claim covers them.
         let of_prefixes = self.of_prefixes(|claimed| !key.is_system() && claimed.contains(key));
         self.keys
             .get(key)

@@ -123,9 +123,7 @@ impl<'a> Results<'a> {
         let has_run = |found: &Provenance| found.reproduces(found.program().map(|last| last.build), (at, transaction));
         let is_same_file =
             self.provenances.iter().any(has_run) || self.is_of_earlier_release && transaction.header.build.is_none();
-        !is_same_file
-            || lacking(self.registry, transaction).is_some()
-            || self.edited.contains(&transaction.call.thunk.clone())
+        !is_same_file || lacking(self.registry, transaction).is_some() || self.edited.contains(&transaction.call.thunk)
     }
 
     pub(super) fn in_any_journal(&self, at: Timestamp) -> Option<Effects> {
@@ -160,7 +158,7 @@ impl<'a> Results<'a> {
     fn missing(&self, transaction: &Transaction) -> Unreplayed {
         let found = format!(
             "a transaction of thunk {} whose result is in none of the given directories",
-            transaction.call.thunk.clone()
+            transaction.call.thunk
         );
         let code = match transaction.header.build {
             Some(build) => format!("build {build}"),

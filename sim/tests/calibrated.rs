@@ -91,7 +91,7 @@ fn kept_measurements_are_predicted_without_measuring_again() {
         "--calibration=two-cores",
         kept,
         "--runs=1",
-        "--only=3 nodes, WAN, 6 ",
+        "--only=5 nodes, WAN, 10 ",
     ]);
     let table = String::from_utf8_lossy(&ended.stdout);
     assert!(

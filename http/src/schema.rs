@@ -94,7 +94,7 @@ mod tests {
     fn described<T: Serialize + DeserializeOwned + 'static>() -> (Json, Vec<String>) {
         let mut registry = Registry::new();
         registry.register::<Echo<T>>().unwrap();
-        let Interface { definitions, gaps, .. } = Interface::of(&registry, &|_| true, &|_| true, &[]);
+        let Interface { definitions, gaps, .. } = Interface::of(&registry, &|id| id.name == "echo", &|_| true, &[]);
         let named = definitions
             .iter()
             .map(|one| (&one.name, schema(&one.body, &definitions)));

@@ -293,14 +293,22 @@ fn a_crash_at_any_step_of_the_first_merge_of_plain_runs_and_of_later_ones_leaves
 }
 
 /// Appends `rows` to each of two tables in each of so many flushes.
-fn append(versions: &mut DiskVersions, (flushes, rows): (u64, u64)) -> Timestamp {
+fn append(versions: &mut DiskVersions, counts: (u64, u64)) -> Timestamp {
+    append_values(versions, counts, || [7; 100])
+}
+
+fn append_values(
+    versions: &mut DiskVersions,
+    (flushes, rows): (u64, u64),
+    mut value: impl FnMut() -> [u8; 100],
+) -> Timestamp {
     for _ in 0..flushes {
         let at = Timestamp::last_at(versions.evaluated().next());
         for row in 0..2 * rows {
             versions.put(
                 key(row % 2, at.hlc.bits() * rows + row / 2),
                 at,
-                Some(Value::new([7; 100])),
+                Some(Value::new(value())),
             );
         }
         versions.set_evaluated(at.hlc);
@@ -312,14 +320,17 @@ fn append(versions: &mut DiskVersions, (flushes, rows): (u64, u64)) -> Timestamp
 #[test]
 fn rows_that_are_appended_to_tables_are_not_written_again() {
     let mut versions = open(&SimulatedDisk::new(1), 8_000);
-    append(&mut versions, (12, 20));
+    // Rows that compress well would give files so small that they are merged.
+    let mut random = Xoshiro256PlusPlus::seed_from_u64(1);
+    let mut noise = || std::array::from_fn(|_| random.next_u64() as u8);
+    append_values(&mut versions, (12, 20), &mut noise);
     let before = versions.reader.numbers();
-    append(&mut versions, (24, 20));
+    append_values(&mut versions, (24, 20), &mut noise);
     let after = versions.reader.numbers();
     assert!(before.is_subset(&after) && after.len() == before.len() + 48 && versions.extent().runs < 4);
 }
 
-/// The entries of the runs have the checksums that cover their files.
+/// The entries of the runs have the checksums that cover their files, whose blocks are compressed.
 #[test]
 fn the_bytes_of_format_4_stay_as_they_are() {
     let mut versions = open(&SimulatedDisk::new(1), 3_000);
@@ -327,7 +338,7 @@ fn the_bytes_of_format_4_stay_as_they_are() {
     let stored = plimsoll_core::codec::plain_value(&versions.reader.contents().versions);
     assert_eq!(
         xxhash_rust::xxh3::xxh3_64(stored.as_bytes()),
-        18_001_841_092_820_092_818
+        13_204_372_314_297_445_537
     );
 }
 

@@ -234,6 +234,7 @@ fn helpers_come_for_a_record_that_takes_long_and_not_for_one_that_only_has_many_
 
 /// Whether [`Held`] may come to its end.
 static IS_OPEN: AtomicBool = AtomicBool::new(false);
+static HAS_BEGUN: AtomicBool = AtomicBool::new(false);
 
 /// Adds one to a key, and takes as long as the test wants.
 #[derive(Serialize, Deserialize)]
@@ -252,6 +253,7 @@ impl Thunk for Held {
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<i64, Abort> {
         while !IS_OPEN.load(Ordering::Acquire) {
+            HAS_BEGUN.store(true, Ordering::Release);
             #[allow(clippy::disallowed_methods, reason = "it stands for work that takes long")]
             thread::sleep(Duration::from_millis(1));
         }
@@ -265,6 +267,7 @@ impl Thunk for Held {
 async fn a_transaction_that_takes_long_holds_up_only_who_reads_what_it_writes() {
     for (replicas, groups) in [(1, 1), (3, 1), (1, 2), (3, 3)] {
         IS_OPEN.store(false, Ordering::Release);
+        HAS_BEGUN.store(false, Ordering::Release);
         let builder = crate::shape::builder()
             .replicas(replicas)
             .groups(groups)
@@ -280,6 +283,11 @@ async fn a_transaction_that_takes_long_holds_up_only_who_reads_what_it_writes() 
             tokio::spawn(async move { database.submit(&held).await.unwrap().output })
         };
         let first = held("held");
+        // On a busy machine the scan below could otherwise overtake that task.
+        while !HAS_BEGUN.load(Ordering::Acquire) {
+            assert!(!first.is_finished());
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
         for count in 2..30 {
             assert_eq!(database.submit(&increment("other")).await.unwrap().output, count);
         }

@@ -22,8 +22,8 @@
 //! - [`Effect::Read`]: read the given snapshot, and answer the request. The snapshot is at or below
 //!   the evaluated bound, unless [`Input::Settled`] has named the request.
 //! - [`Effect::Reply`]: the answer to a request. Each request is answered exactly once.
-//! - [`Effect::ServeRecords`]: return [`Input::RecordsServed`], or nothing. A driver that cannot read
-//!   its log returns it without a piece.
+//! - [`Effect::ServeRecords`]: return [`Input::RecordsServed`], or nothing. A driver that cannot
+//!   read its log returns it without a piece.
 //! - [`Effect::ServeChunk`]: return a piece in [`Input::ChunkServed`], or nothing. If the driver
 //!   has the checkpoint that the request names, return the piece that begins at the request's
 //!   cursor. Otherwise return the first piece of another checkpoint, whose bound is flushed and

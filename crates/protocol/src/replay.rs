@@ -1,8 +1,8 @@
 //! The requests of a node that catches up from one peer's log on disk.
 //!
 //! A log is not relayed: it yields one piece for each request. So the node asks for the next piece
-//! of a stream as soon as the last has come. It keeps to one peer, the source, because only that one
-//! retains its log for the node. See `docs/internals/protocol.md#catching-up`.
+//! of a stream as soon as the last has come. It keeps to one peer, the source, because only that
+//! one retains its log for the node. See `docs/internals/protocol.md#catching-up`.
 //!
 //! This machine has no timer. `catchup` says when a stream is overdue, as it does for any stream,
 //! and this machine says what becomes of that request.
@@ -144,8 +144,8 @@ impl Replay {
             .retain(|stream, request| match (received(*stream), request) {
                 (None, _) => false,
                 (Some(_), Request::Due) => true,
-                // A piece of the log would have made the next request due. So an ordinary append has
-                // extended the stream, and its sender has the rest in memory.
+                // A piece of the log would have made the next request due. So an ordinary append
+                // has extended the stream, and its sender has the rest in memory.
                 (Some(received), Request::Sent(sent)) => received == sent.after,
             });
     }

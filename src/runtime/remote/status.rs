@@ -1,4 +1,5 @@
-//! The status of a node: which parts a caller asks for, how a node collects them, and their encoding.
+//! The status of a node: which parts a caller asks for, how a node collects them, and their
+//! encoding.
 //!
 //! The replica answers some parts, and its process the others. The process needs nothing of the
 //! replica for those, so they show what is wrong with a node whose replica hangs.

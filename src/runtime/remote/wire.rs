@@ -171,7 +171,8 @@ impl Request {
     /// nodes.
     pub(crate) fn is_of_data(&self) -> bool {
         match self {
-            // The load of the groups tells how much they store, and a client routes its calls by it.
+            // The load of the groups tells how much they store, and a client routes its calls by
+            // it.
             Self::NodeStatus(query) => query.parts().any(|part| part == Part::Groups),
             Self::Directory(_)
             | Self::Genesis

@@ -1,8 +1,8 @@
 //! The bytes of a transaction in logs and frames.
 //!
 //! The id comes first. In the tagged encoding [`TAG`] follows, then a byte of flags that says which
-//! parts are there, the call, and those parts. So a part that has its usual value takes no room, and
-//! a later release adds one by taking a flag. Any other byte in place of the tag begins the
+//! parts are there, the call, and those parts. So a part that has its usual value takes no room,
+//! and a later release adds one by taking a flag. Any other byte in place of the tag begins the
 //! [legacy](super::legacy) encoding.
 
 use bincode::de::Decoder;

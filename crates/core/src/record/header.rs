@@ -122,7 +122,8 @@ impl Transaction {
         call.is_of_program() || call.is_open() || is_data(reads.iter().chain(writes), ranges.iter())
     }
 
-    /// Whether nodes submit such a transaction themselves, for the schedule or for what has expired.
+    /// Whether nodes submit such a transaction themselves, for the schedule or for what has
+    /// expired.
     pub fn is_submitted_by_nodes(&self) -> bool {
         let own = [ThunkId::of::<RunFailed>(), ThunkId::of::<Collect>()];
         self.call.run().is_some() || self.call.is_switch() || own.contains(&self.call.thunk)

@@ -1,5 +1,5 @@
-//! The terms on which a thunk is evaluated: how it gets its keys, what earlier stages saw, and which
-//! attempt this is.
+//! The terms on which a thunk is evaluated: how it gets its keys, what earlier stages saw, and
+//! which attempt this is.
 //!
 //! The order of fields and variants is their stored format.
 
@@ -34,7 +34,8 @@ pub enum Keys {
     Discovered(Footprint),
     /// Any key of users, if this run of a job is due.
     Scheduled(Run),
-    /// Any key of one group. Another key ends the attempt with [`KeyMissed`](crate::transaction::Abort::KeyMissed).
+    /// Any key of one group. Another key ends the attempt with
+    /// [`KeyMissed`](crate::transaction::Abort::KeyMissed).
     InGroup {
         group: GroupId,
         /// The scope of its client, if that has one.

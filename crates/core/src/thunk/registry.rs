@@ -550,8 +550,8 @@ impl Registry {
             }
             (None, _) => self.footprint(&call.thunk, &call.arguments)?,
         };
-        // Guards may name any key, but a record in the legacy encoding would take these for parts of
-        // its header.
+        // Guards may name any key, but a record in the legacy encoding would take these for parts
+        // of its header.
         if call.is_staged()
             && let Some(key) = footprint.reads.iter().find(|key| legacy::is_mark(key)).cloned()
         {

@@ -1,8 +1,8 @@
 //! Which program has run the records in a replica's log.
 //!
 //! A result that may have been acknowledged is never computed again by other code. So whoever runs
-//! such a record a second time needs evidence that the code is the same: the record's build, or this
-//! file. Only an operator can vouch for code without that. See
+//! such a record a second time needs evidence that the code is the same: the record's build, or
+//! this file. Only an operator can vouch for code without that. See
 //! `docs/internals/storage.md#the-journal`. Tests: `tests/advice/`.
 
 use std::collections::BTreeSet;

@@ -155,8 +155,9 @@ impl GroupState {
         }
     }
 
-    /// Asks the sender of a snapshot first for what follows it. That peer has retained its log above
-    /// the snapshot, while others may have dropped the records that were written during the transfer.
+    /// Asks the sender of a snapshot first for what follows it. That peer has retained its log
+    /// above the snapshot, while others may have dropped the records that were written during the
+    /// transfer.
     pub(super) fn replay_from(&mut self, sender: NodeId) {
         let mut replay = Replay::new(sender);
         for period in self.epochs.periods() {
@@ -214,8 +215,8 @@ impl GroupState {
         }
     }
 
-    /// Begins to ask for a snapshot, if this node really lacks what `from` has dropped, and no other
-    /// peer retains it.
+    /// Begins to ask for a snapshot, if this node really lacks what `from` has dropped, and no
+    /// other peer retains it.
     pub(super) fn on_gone(&mut self, from: NodeId, gone: &Gone) {
         let Some(stream) = self.lacking(gone) else {
             // The message is old.

@@ -1,7 +1,7 @@
 //! The header as marks: reads of keys that never have a value.
 //!
-//! The mark of the build holds the content and the trust too. It sorts behind every other key, so it
-//! is the last read. Each part of the placement has a mark of its own, with a tag and a group.
+//! The mark of the build holds the content and the trust too. It sorts behind every other key, so
+//! it is the last read. Each part of the placement has a mark of its own, with a tag and a group.
 
 use std::sync::Arc;
 

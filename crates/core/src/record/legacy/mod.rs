@@ -2,8 +2,8 @@
 //! upgraded from that release writes it until its level has risen.
 //!
 //! It has only an id, a thunk, arguments and a footprint. The terms and the rules hide in the
-//! arguments of a pretended thunk (`submitted/legacy/`), and the rest of the header among the keys that the
-//! record reads (`marks.rs`). A decree of that release likewise has no room for a voiding
+//! arguments of a pretended thunk (`submitted/legacy/`), and the rest of the header among the keys
+//! that the record reads (`marks.rs`). A decree of that release likewise has no room for a voiding
 //! (`skip/legacy/`). Tests: `tests/compat/programs/records.rs`.
 
 mod marks;
@@ -62,7 +62,8 @@ impl Wire {
         }
     }
 
-    /// Decodes what follows the id and the byte after it, which begins the length of the thunk's name.
+    /// Decodes what follows the id and the byte after it, which begins the length of the thunk's
+    /// name.
     pub(super) fn decode_rest<D: Decoder>(id: TransactionId, first: u8, decoder: &mut D) -> Result<Self, DecodeError> {
         const LENGTH_OF_ONE_BYTE_MAX: u8 = 250;
         const _: () = assert!(crate::limits::THUNK_NAME_BYTES_MAX <= LENGTH_OF_ONE_BYTE_MAX as usize);

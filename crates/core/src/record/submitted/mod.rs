@@ -98,7 +98,8 @@ impl Submitted {
         }
     }
 
-    /// The terms, unless they are the usual ones, which have no stages, scope, job or earlier attempt.
+    /// The terms, unless they are the usual ones, which have no stages, scope, job or earlier
+    /// attempt.
     #[inline]
     pub fn conditions(&self) -> Option<&Terms> {
         match &self.form {

@@ -1,9 +1,9 @@
 //! How records are fetched from a peer's log below level 7.
 //!
-//! A node of release 0.5.0 answers a fetch from memory only, and says [`legacy::Gone`] otherwise. The
-//! lagging node then asks for the log with `WantRecords`, and gets `Records`. This file translates
-//! that exchange message by message, so it needs no state: the protocol repeats its fetch if any of
-//! the four is lost.
+//! A node of release 0.5.0 answers a fetch from memory only, and says [`legacy::Gone`] otherwise.
+//! The lagging node then asks for the log with `WantRecords`, and gets `Records`. This file
+//! translates that exchange message by message, so it needs no state: the protocol repeats its
+//! fetch if any of the four is lost.
 
 use crate::engine::context::Context;
 use crate::engine::messages::Effect;

@@ -50,9 +50,9 @@ impl CatchUp {
         // this very peer.
         let has_lost_rows = healing.damage_of(group).is_some_and(|condition| condition.is_lost);
         if !has_records || cx.holder(group).is_none() {
-            // The log was pruned, or a snapshot has left a hole in it, or the replica is quarantined.
-            // A refusal would make the peer wait for a snapshot from here, whereas silence lets it
-            // ask the next member.
+            // The log was pruned, or a snapshot has left a hole in it, or the replica is
+            // quarantined. A refusal would make the peer wait for a snapshot from here, whereas
+            // silence lets it ask the next member.
             if !has_lost_rows {
                 answer(cx, group, request, None, now, effects);
             }
@@ -63,8 +63,8 @@ impl CatchUp {
             return answer(cx, group, request, None, now, effects);
         }
         if fetch.bytes_max == 0 {
-            // The peer has no capacity now. It gets no lease for that, or a replica whose evaluation
-            // is stuck would keep this log from ever being pruned.
+            // The peer has no capacity now. It gets no lease for that, or a replica whose
+            // evaluation is stuck would keep this log from ever being pruned.
             let piece = fetch.empty_piece();
             return answer(cx, group, request, Some(piece), now, effects);
         }

@@ -410,7 +410,8 @@ impl Voids {
 }
 
 impl Missing {
-    /// Whether the result is overdue, and a member without it in its journal has flushed the record.
+    /// Whether the result is overdue, and a member without it in its journal has flushed the
+    /// record.
     fn is_flushed_elsewhere(self, cx: &Context, following: &Following, now: Monotonic) -> bool {
         let Wanted { at, since, .. } = self.wanted;
         let node = cx.node_of(self.group);

@@ -1,5 +1,5 @@
-//! How release 0.5.0 encodes a voiding: as the skip of a record by a node that does not exist. The number of that node holds
-//! the kind of the voiding and some bits of its class.
+//! How release 0.5.0 encodes a voiding: as the skip of a record by a node that does not exist. The
+//! number of that node holds the kind of the voiding and some bits of its class.
 
 use super::{Class, Voiding};
 use crate::encoding::{Decode, Encode};

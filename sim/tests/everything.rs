@@ -220,7 +220,7 @@ fn a_front_that_can_read_no_group_itself_asks_another_for_the_active_build() {
 /// Every member of a group meets damage while it answers a lagging replica of another group.
 #[test]
 fn a_member_gives_contributions_again_once_it_has_healed() {
-    sweep([Draw::of(3712)]);
+    sweep([3712, 3743].map(Draw::of));
 }
 
 #[test]

@@ -360,9 +360,24 @@ pub enum LogEntry {
     /// Within [`LogEntry::Of`]: whether the node has a replica of the group from now on. If not,
     /// only the decrees count among the group's earlier entries.
     Holds(bool),
+    /// The log has every record above this bound that the node has stored, whatever the
+    /// [`LogEntry::Covered`] before this entry say. It is restated when records are kept for a
+    /// peer, so that they can still be served after a restart. The node itself does not need them.
+    Retained {
+        /// The bound.
+        above: Hlc,
+    },
 }
 
 impl LogEntry {
+    /// This entry as one of `group`.
+    pub fn of(self, group: GroupId) -> Self {
+        match group {
+            GroupId::ROOT => self,
+            _ => Self::Of(group, Box::new(self)),
+        }
+    }
+
     /// The entry's group, and what it says there.
     pub fn unwrapped(&self) -> (GroupId, &Self) {
         match self {
@@ -392,6 +407,7 @@ impl LogEntry {
             }
             Self::Decree(decree) => of_decree(decree),
             Self::Of(_, entry) => Some(entry.encoding()),
+            Self::Retained { .. } => Some(Encoding::Tagged),
             _ => None,
         };
         latest.unwrap_or_default()

@@ -82,6 +82,7 @@ impl Recovered {
             LogEntry::Covered { bound } => {
                 self.covered.insert(bound);
             }
+            LogEntry::Retained { .. } => {}
             LogEntry::Outdated { by, why } => self.outdated = Some((by, why)),
             LogEntry::Mismatch(mismatch) => self.mismatches.push(mismatch),
             LogEntry::Holds(true) => self.holds = Some(true),

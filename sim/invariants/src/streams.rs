@@ -25,6 +25,7 @@ impl Watcher {
             LogEntry::Ceiling(_)
             | LogEntry::Vote { .. }
             | LogEntry::Covered { .. }
+            | LogEntry::Retained { .. }
             | LogEntry::Run(_)
             | LogEntry::Written(_)
             | LogEntry::Outdated { .. }
@@ -52,6 +53,7 @@ impl Watcher {
             LogEntry::Decree(_)
             | LogEntry::Held { .. }
             | LogEntry::Covered { .. }
+            | LogEntry::Retained { .. }
             | LogEntry::Run(_)
             | LogEntry::Written(_)
             | LogEntry::Outdated { .. }

@@ -90,6 +90,7 @@ impl History {
             LogEntry::Held { .. }
             | LogEntry::Ceiling(_)
             | LogEntry::Covered { .. }
+            | LogEntry::Retained { .. }
             | LogEntry::Outdated { .. }
             | LogEntry::Mismatch(_)
             | LogEntry::Holds(_)

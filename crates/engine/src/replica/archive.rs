@@ -88,9 +88,20 @@ impl Archive {
                 let covered = index.covered.entry(group).or_default();
                 *covered = (*covered).max(*bound);
             }
+            (group, LogEntry::Retained { above }) => {
+                let mut index = self.index();
+                let covered = index.covered.entry(group).or_default();
+                *covered = (*covered).min(*above);
+            }
             (group, LogEntry::Holds(false)) => self.index().streams.retain(|(of, ..), _| *of != group),
             _ => {}
         }
+    }
+
+    /// The lowest bound above which the log [is complete](Self::is_complete_above).
+    pub(crate) fn complete_above(&self, group: GroupId) -> Hlc {
+        let index = self.index();
+        index.floor.max(index.covered.get(&group).copied().unwrap_or_default())
     }
 
     pub(super) fn on_pruned(&self, floor: Hlc) {

@@ -105,6 +105,10 @@ impl<L: Log<Entry = LogEntry>> ReplicaLog<L> {
             has_records: false,
         };
         let mut take = |log: &mut Self, number, entry: LogEntry| {
+            // Damage has taken records that the log had when this entry was written.
+            if restatement.is_some() && matches!(entry.unwrapped().1, LogEntry::Retained { .. }) {
+                return;
+            }
             log.index(number, &entry, entry.bulk().1);
             log.abridge(number, &entry);
             let last = entry.records().last();

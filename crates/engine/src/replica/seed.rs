@@ -47,10 +47,9 @@ impl Seed {
         let Some(Self(bounds)) = load_sealed(disk, FILE, "it does not say how far the data reaches", Some)? else {
             return Ok(());
         };
-        let covered = bounds.iter().map(|(&group, &bound)| match group {
-            GroupId::ROOT => LogEntry::Covered { bound },
-            _ => LogEntry::Of(group, Box::new(LogEntry::Covered { bound })),
-        });
+        let covered = bounds
+            .iter()
+            .map(|(&group, &bound)| LogEntry::Covered { bound }.of(group));
         let ceiling = LogEntry::Ceiling(bounds.values().copied().max().unwrap_or_default());
         let entries: Vec<LogEntry> = covered.chain([ceiling]).collect();
         log.append(entries.clone())?;

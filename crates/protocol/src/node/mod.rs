@@ -174,6 +174,7 @@ impl GroupState {
             replica: Replica {
                 evaluation: Evaluation::new(Hlc::ZERO),
                 transfer: Transfer::default(),
+                last_snapshot: Hlc::ZERO,
                 replay: None,
                 agreement: Agreement::new(config.id, membership.members.len()),
                 quarantine: None,

@@ -58,6 +58,8 @@ pub(crate) struct Replica {
     pub(super) evaluation: Evaluation,
     /// The transfer of another replica's state to this one.
     pub(super) transfer: Transfer,
+    /// The bound of the latest snapshot that this run has noted in its log.
+    pub(super) last_snapshot: Hlc,
     /// The peer from whose log this replica catches up, or last did.
     pub(super) replay: Option<Replay>,
     pub(super) agreement: Agreement,

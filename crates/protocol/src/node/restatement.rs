@@ -21,6 +21,11 @@ impl Node {
         kept.map(Hlc::prev).fold(flushed, Hlc::min)
     }
 
+    /// The bound up to which a snapshot of this run may have left a hole in the log.
+    pub fn last_snapshot(&self) -> Hlc {
+        self.state.replica.last_snapshot
+    }
+
     /// The small state. It must be written behind everything that was to be persisted until now.
     /// Together with the records above [`Node::log_floor`], it is all that a restart needs of the
     /// log.

@@ -82,6 +82,7 @@ impl GroupState {
                     // This entry must come before the versions change. After that, the records in
                     // the log are no prefix any more.
                     self.log.push(LogEntry::Covered { bound });
+                    self.replica.last_snapshot = self.replica.last_snapshot.max(bound);
                     self.replica.transfer.on_noted(process.mark);
                 }
                 Step::Restore(bound) => {

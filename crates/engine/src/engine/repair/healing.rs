@@ -194,10 +194,7 @@ impl Healing {
                 .filter(|(_, node)| self.is_log_damaged && node.logs_records())
         };
         let bound = held().map(|(_, node)| node.flushed()).min()?;
-        restated.extend(held().map(|(group, _)| match group {
-            GroupId::ROOT => LogEntry::Covered { bound },
-            _ => LogEntry::Of(group, Box::new(LogEntry::Covered { bound })),
-        }));
+        restated.extend(held().map(|(group, _)| LogEntry::Covered { bound }.of(group)));
         Some(bound)
     }
 

@@ -24,6 +24,7 @@ use super::status::healing::HealingStatus;
 use catch_up::CatchUp;
 use healing::Healing;
 use plimsoll_core::id::{GroupId, NodeId};
+use plimsoll_core::record::Encoding;
 use plimsoll_core::time::{Monotonic, Now};
 use plimsoll_protocol::RecordsRequest;
 use retention::Retention;
@@ -163,11 +164,17 @@ impl Repair {
         bytes: usize,
         now: Monotonic,
     ) -> Write {
-        let (floor, mut restated) = cx.host.restate(&cx.root);
+        let (own_floor, mut restated) = cx.host.restate(&cx.root);
         let floor = self
             .retention
-            .lower_floor(cx, resources, &self.healing, (floor, bytes), now);
-        let floor = self.healing.floor_of_damaged_log(cx, &mut restated).unwrap_or(floor);
+            .lower_floor(cx, resources, &self.healing, (own_floor, bytes), now);
+        if let Some(floor) = self.healing.floor_of_damaged_log(cx, &mut restated) {
+            return Write::Prune { floor, restated };
+        }
+        // Until the level has risen, the node may go back to a release that lacks this entry.
+        if floor < own_floor && Encoding::at(cx.level()) == Encoding::Tagged {
+            restated.extend(self.retention.restate(cx));
+        }
         Write::Prune { floor, restated }
     }
 

@@ -12,6 +12,7 @@ use crate::engine::context::Context;
 use plimsoll_core::handoff::SnapshotRequest;
 use plimsoll_core::id::{Epoch, GroupId, NodeId};
 use plimsoll_core::time::{Hlc, Monotonic};
+use plimsoll_protocol::LogEntry;
 use plimsoll_protocol::message::Fetch;
 
 /// A lease ends after this long without progress.
@@ -84,6 +85,21 @@ impl Retention {
         }
         let bytes = cx.damage().archive().map(|log| log.bytes_above(peer.0, after));
         bytes.is_some_and(|bytes| bytes <= replayed_bytes_max(cx, resources))
+    }
+
+    /// The entries that say how far back the log is complete after the prune that was last planned.
+    pub(super) fn restate(&self, cx: &Context) -> Vec<LogEntry> {
+        let Some(log) = cx.damage().archive() else {
+            return Vec::new();
+        };
+        let mut entries = Vec::new();
+        for (group, node) in cx.nodes().filter(|(_, node)| node.logs_records()) {
+            // The archive knows the holes of earlier runs, but not those of the prunes and
+            // snapshots that are still on their way to the log's thread.
+            let above = log.complete_above(group).max(self.applied).max(node.last_snapshot());
+            entries.push(LogEntry::Retained { above }.of(group));
+        }
+        entries
     }
 
     /// Lowers the floor of a prune to what peers need. So many bytes were logged since the last.

@@ -59,3 +59,38 @@ fn a_stream_is_served_whole_or_not_at_all() {
     log.append([LogEntry::Covered { bound: hlc(300) }]).unwrap();
     assert_eq!(fetch(node(1), hlc(299), 700), None, "a snapshot may have left a hole");
 }
+
+#[test]
+fn what_was_retained_for_a_peer_is_served_after_a_restart_but_not_across_a_hole() {
+    for (snapshot, complete_above) in [(None, 200), (Some(300), 300)] {
+        let disk = Arc::new(SimulatedDisk::new(1));
+        let open = || {
+            let options = SegmentOptions {
+                segment_bytes: 4 << 10,
+                spares_max: 1,
+            };
+            let (segments, _) = SegmentLog::open(disk.clone(), StorageId::new(1), options, &mut |_, _| {}).unwrap();
+            ReplicaLog::open(segments, 1 << 10, &mut |_| {}).unwrap().0
+        };
+        let mut log = open();
+        log.append(snapshot.map(|bound| LogEntry::Covered { bound: hlc(bound) }))
+            .unwrap();
+        log.append((1..=600).map(|time| LogEntry::Records {
+            epoch: Epoch::FIRST,
+            coordinator: node(1),
+            records: vec![record(time)],
+        }))
+        .unwrap();
+        let restated = vec![
+            LogEntry::Covered { bound: hlc(500) },
+            LogEntry::Retained {
+                above: log.archive.complete_above(GroupId::ROOT).max(hlc(200)),
+            },
+        ];
+        log.prune(hlc(200), restated).unwrap();
+        drop(log);
+        let archive = open().archive;
+        assert!(archive.is_complete_above(GroupId::ROOT, hlc(complete_above)));
+        assert!(!archive.is_complete_above(GroupId::ROOT, hlc(complete_above - 1)));
+    }
+}

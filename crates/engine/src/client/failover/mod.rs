@@ -66,11 +66,17 @@ pub fn is_passing(refusal: &Refusal) -> bool {
 pub fn keep(last: &mut Option<Refusal>, refusal: Refusal) {
     // During a deploy one node shuts down, or lacks the thunk, while another is about to take the
     // call.
-    let is_deploy = matches!(
-        last,
-        Some(Refusal::Behind { .. } | Refusal::ClockExhausted | Refusal::IndexBuilding { .. })
-    ) && matches!(refusal, Refusal::Resigned { .. } | Refusal::NotAdmitted { .. });
-    if last.is_none() || !matches!(refusal, Refusal::NoConnection { .. }) && !is_deploy {
+    let is_kept = match (&*last, &refusal) {
+        (None, _) => false,
+        (Some(_), Refusal::NoConnection { .. }) => true,
+        (Some(last), Refusal::Resigned { .. }) => is_passing(last),
+        (Some(last), Refusal::NotAdmitted { .. }) => matches!(
+            last,
+            Refusal::Behind { .. } | Refusal::ClockExhausted | Refusal::IndexBuilding { .. }
+        ),
+        (Some(_), _) => false,
+    };
+    if !is_kept {
         *last = Some(refusal);
     }
 }

@@ -251,3 +251,21 @@ fn the_clearly_nearest_node_is_asked_first_and_after_a_failure_the_next_nearest(
     router.on_result(2, None, Duration::ZERO);
     assert_eq!(router.order(ms(5_001)), [2, 1, 0]);
 }
+
+#[test]
+fn a_node_that_shuts_down_ends_no_call_whichever_node_is_asked_last() {
+    for resigned in 0..NODES.len() {
+        let (router, mut call) = (&mut Router::new(Reach::Network, NODES), race(Kind::Transaction, ms(0)));
+        for (place, node) in NODES.into_iter().enumerate() {
+            assert_eq!(call.next(router, ms(0)), Next::Ask(place));
+            let refusal = if place == resigned {
+                Refusal::Resigned { node }
+            } else {
+                unreachable()
+            };
+            call.on_miss(router, (place, Miss::Refused(refusal)), ms(0));
+        }
+        assert_eq!(call.next(router, ms(0)), Next::Wait);
+        assert!(matches!(call.next(router, ms(200)), Next::Ask(_)));
+    }
+}

@@ -8,6 +8,7 @@ mod first;
 use plimsoll_core::codec;
 use plimsoll_engine::executor::Chunk;
 use plimsoll::id::{Epoch, GroupId, NodeId, TransactionId};
+use plimsoll::key::Key;
 use plimsoll_core::groups::{Claim, Mode, Region};
 use plimsoll_core::record::{Class, Encoding, Header, Keys, Placement, Rules, Skip, Submitted, Trust, Voiding};
 use plimsoll_core::thunk::build::Build;
@@ -32,7 +33,7 @@ fn in_encoding(encoding: Encoding) -> [LogEntry; 2] {
         claims: vec![Claim { group, mode: Mode::Both, region: Region::Partition(5) }],
     };
     transaction.header = Header {
-        rules: Rules::LATEST,
+        rules: Rules::at(encoding.level()),
         build: Some(build),
         content: Some(Content::from_bits(9)),
         trust: Trust::AllBut(vec![NodeId::new(3)].into()),
@@ -73,8 +74,11 @@ libfuzzer_sys::fuzz_target!(init: first::put("decode_entry", entries()), |bytes:
         let mut again = Vec::new();
         codec::encode_plain(&entry, &mut again);
         let decoded = codec::decode_plain::<LogEntry>(&again).expect("it was just encoded");
-        // The legacy encoding sorts marks among the reads. No node accepts a footprint out of order.
-        let is_in_order = |footprint: &Footprint| footprint.reads.is_sorted_by(|one, next| one < next);
+        // The legacy encoding sorts marks among the reads, and no node writes those out of order. A
+        // key of the system that is left among them may be a mark that was out of order itself.
+        let is_in_order = |footprint: &Footprint| {
+            footprint.reads.is_sorted_by(|one, next| one < next) && !footprint.reads.iter().any(Key::is_system)
+        };
         let has_sorted_reads = |record: &std::sync::Arc<Record>| {
             let transaction = &record.transaction;
             is_in_order(&transaction.footprint) && transaction.header.placement.claims.is_sorted_by(|one, next| one < next)

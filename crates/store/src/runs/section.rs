@@ -178,3 +178,25 @@ impl Section {
         blocks.start..blocks.start + count.min(bytes_max as usize / BLOCK_BYTES).max(1)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use plimsoll_core::limits::FRAME_CLAIM_BYTES_MAX;
+
+    /// A run of an earlier format has a single section, however many rows it has.
+    #[test]
+    fn an_index_that_is_larger_than_any_frame_is_decoded() {
+        let index = Index {
+            names: vec![0; TIMESTAMP_BYTES],
+            name_ends: vec![TIMESTAMP_BYTES as u64],
+            lengths: vec![9],
+            sums: vec![0],
+            last: vec![0; TIMESTAMP_BYTES],
+            filter: vec![0; (FRAME_CLAIM_BYTES_MAX + 1).next_power_of_two()],
+            newest: Vec::new(),
+        };
+        let bytes = codec::plain_value(&index);
+        assert_eq!(Section::decode(bytes.as_bytes(), 0, 0..9).map(drop), Ok(()));
+    }
+}

@@ -134,7 +134,7 @@ pub mod net;
 pub mod prelude;
 pub mod runtime;
 
-pub use plimsoll_core::codec::{decode_value, encode_value};
+pub use plimsoll_core::codec::{decode_value, encode_raw as encode_value};
 pub use plimsoll_core::limits;
 pub use plimsoll_engine::client::staged::{Stage, Staging};
 pub use plimsoll_engine::executor::Known;
@@ -215,8 +215,8 @@ pub mod schedule {
 pub mod table {
     pub use plimsoll_core::table::{
         ComponentOf, Cursor, Definition, Feed, FeedMark, Index, IndexEntries, IndexedTable, Indexes, Indexing,
-        InvalidCursor, InvalidFeedMark, KeyError, Migration, Number, Page, PrefixOf, Row, RowError, Table, TableKey,
-        Taken,
+        InvalidCursor, InvalidFeedMark, KeyError, Migration, Number, Page, PrefixBounds, PrefixOf, Row, RowError,
+        Table, TableKey, Taken,
     };
 
     /// What the database knows of its registered tables. It is stored and replicated as rows of

@@ -6,7 +6,7 @@
 use std::fmt::Debug;
 
 use plimsoll::prelude::*;
-use plimsoll::{decode_value, encode_value};
+use plimsoll_core::codec::{decode_value, encode_value};
 use proptest::prelude::*;
 use serde::de::DeserializeOwned;
 use serde::de::value::{Error, MapDeserializer};

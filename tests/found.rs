@@ -5,10 +5,10 @@
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
 use plimsoll::Known;
-use plimsoll::encode_value;
 use plimsoll::prelude::*;
 use plimsoll::table::Number;
 use plimsoll::transaction::ThunkId;
+use plimsoll_core::codec::encode_value;
 use plimsoll_core::record::legacy;
 use plimsoll_core::thunk::{Guarded, Guards, Increment, Resolution};
 use plimsoll_core::transaction::Outcome;

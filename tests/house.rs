@@ -17,7 +17,7 @@ use paths::{Named, named_paths};
 /// The floors, lowest first; a module may name those of its own floor and below.
 const FLOORS: &[&[&str]] = &[
     &[
-        "encoding", "id", "key", "time", "limits", "maps", "names", "query", "role", "testing",
+        "encoding", "id", "key", "time", "limits", "maps", "names", "query", "role", "rules", "testing",
     ],
     &["quorum", "lattice", "codec"],
     &[

@@ -118,7 +118,7 @@ async fn submit_fenced(database: &Plimsoll, id: TransactionId, thunk: &impl Thun
 
 async fn submit_surely(database: &Plimsoll, id: TransactionId, thunk: &impl Thunk) -> Result<(), BackupError> {
     for attempt in 1.. {
-        match database.submit_raw(id, thunk).await {
+        match database.submit_as(id, thunk).await {
             Ok(_) => return Ok(()),
             Err(error) if attempt < ATTEMPTS && error.is_worth_retrying() => sleep(PAUSE).await,
             Err(error) => return Err(BackupError::Write(error)),

@@ -181,3 +181,41 @@ async fn status_fails_while_an_index_has() {
         "{told}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_mixes_no_rows_into_an_indexed_table_and_fills_one_that_was_cleared() {
+    let mut cluster = Cluster::new(1);
+    let mut files = Vec::new();
+    for city in ["Rome", "Oslo"] {
+        let folder = cluster.folder().join(city);
+        let builder = Plimsoll::builder().folder(&folder).thunk::<MoveTo>();
+        let database = builder.table(Order::TABLE).open().await.unwrap();
+        database.submit(&move_to(city)).await.unwrap();
+        database.shutdown().await;
+        let export = succeeded(&plimsoll(&["export", "--folder", folder.to_str().unwrap()]));
+        let file = folder.with_extension("jsonl");
+        std::fs::write(&file, export).unwrap();
+        files.push(file.to_str().unwrap().to_owned());
+    }
+    cluster.start(1, &[1]).await;
+    let run = async |arguments: &[&str]| cluster.asked(&[1], arguments).await;
+    let assert_is_in = async |city: &str| {
+        assert!(run(&["scan", "--table", "orders"]).await.contains(city));
+        let check = run(&["tables", "--check", "orders"]).await;
+        assert_eq!(check, "1 rows, 1 index entries, 0 faults\n");
+    };
+    run(&["import", &files[0]]).await;
+    let told = refused(&cluster.ask(&[1], &["import", &files[1]]).await, 1);
+    assert!(told.contains("delete --table orders --all"), "{told}");
+    assert_is_in("Rome").await;
+
+    run(&["delete", "--table", "orders", "--all"]).await;
+    run(&["import", &files[1]]).await;
+    assert_is_in("Oslo").await;
+}
+
+#[thunk]
+fn move_to(tx: &mut Evaluation<'_>, city: String) -> Result<(), Abort> {
+    let (customer, number) = ("ann".into(), 1);
+    Order { customer, number, city }.save(tx)
+}

@@ -8,6 +8,7 @@ use plimsoll::key::{Key, Value};
 use plimsoll::runtime::SubmitError;
 use plimsoll::thunk::{Entry, Expected, Gave, Intent, Operation, Operations, Operator, Registry, Resolution, Written};
 use plimsoll::transaction::{Outcome, ThunkId};
+use plimsoll_core::codec::without_annex;
 use plimsoll_engine::engine::restores::marking;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -214,7 +215,7 @@ pub(crate) fn transaction_of(steps: Vec<Step>) -> Operations {
 /// The result of each operation.
 pub(crate) fn results(output: &[Gave]) -> Json {
     let gave = |gave: &Gave| match gave {
-        Gave::Value(value) => json!(value),
+        Gave::Value(value) => json!(value.as_ref().map(|value| Value::new(without_annex(value.as_bytes())))),
         Gave::Written(Written::Number(number)) => json!(number),
         Gave::Removed(removed) => json!(removed),
         Gave::Written(_) | Gave::Met => json!(true),

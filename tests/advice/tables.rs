@@ -8,9 +8,9 @@ mod site;
 use std::hash::{BuildHasher, RandomState};
 use std::rc::Rc;
 
-use plimsoll::encode_value;
 use plimsoll::prelude::*;
 use plimsoll::table::{Definition, IndexedTable, Indexing};
+use plimsoll_core::codec::encode_value;
 use plimsoll_core::thunk::protected::is_protected;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

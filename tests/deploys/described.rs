@@ -2,10 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
-use plimsoll::encode_value;
 use plimsoll::prelude::*;
 use plimsoll::thunk::Registry;
 use plimsoll::transaction::ThunkId;
+use plimsoll_core::codec::encode_value;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 

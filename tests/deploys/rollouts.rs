@@ -502,8 +502,11 @@ fn arguments_without_names_are_read_as_the_first_build_had_them() {
         switches: 1,
         thunks: a::program().described(None),
     };
-    let (thunk, old) = (ThunkId::of::<a::Pay>(), plimsoll::encode_value(&a::pay(1, 2)).unwrap());
-    let new = plimsoll::encode_value(&b::pay(2, None, 1)).unwrap();
+    let (thunk, old) = (
+        ThunkId::of::<a::Pay>(),
+        plimsoll_core::codec::encode_value(&a::pay(1, 2)).unwrap(),
+    );
+    let new = plimsoll_core::codec::encode_value(&b::pay(2, None, 1)).unwrap();
     assert_eq!(b::program().arranged(&thunk, &old, &active), Some(new.clone()));
     assert_eq!(b::program().arranged(&thunk, &new, &active), None);
 }

@@ -288,9 +288,12 @@ async fn groups_with_different_code_are_stopped_until_an_administrator_resumes_t
     let second = node(&cluster, 2).thunk::<Mark<2>>().open().await.unwrap();
     let client = client(&cluster, 1).await;
     // Only a record that names no runner is run by both groups, such as a guarded one of level 2.
-    let arguments = plimsoll::encode_value(&Mark::<1>).unwrap();
+    let arguments = plimsoll_core::codec::encode_value(&Mark::<1>).unwrap();
     let guarded = Guarded::new(&ThunkId::of::<Mark<1>>(), arguments, Guards::default(), None);
-    let guarded = legacy::unwrap(ThunkId::of::<Guarded>(), plimsoll::encode_value(&guarded).unwrap());
+    let guarded = legacy::unwrap(
+        ThunkId::of::<Guarded>(),
+        plimsoll_core::codec::encode_value(&guarded).unwrap(),
+    );
     client.settle_call(client.next_id(), guarded).await.unwrap();
     let has_dump = |node: u32| {
         let files = std::fs::read_dir(cluster.folder.join(format!("node-{node}")))

@@ -388,8 +388,7 @@ async fn a_feed_that_has_lapsed_still_starts_over() {
     let db = open(&old, 1).await;
     model.write(&db, 4).await;
     model.check(&db).await;
-    let range = Sale::TABLE.all();
-    db.submit(&DeleteRange { range }).await.unwrap();
+    db.clear_table("sales").await.unwrap();
     db.shutdown().await;
 
     regroup([&old], 2).into_embedded(&new, 1).unwrap();

@@ -7,8 +7,8 @@ use plimsoll::role::Client;
 use plimsoll::runtime::{DryRunError, StagedError};
 use plimsoll::thunk::{Put, Registry};
 use plimsoll::transaction::{Outcome, ThunkId};
-use plimsoll::{decode_value, encode_value};
 use plimsoll_core::codec::encoded_len;
+use plimsoll_core::codec::{decode_value, encode_value};
 use plimsoll_engine::client;
 use serde::{Deserialize, Deserializer, Serialize};
 

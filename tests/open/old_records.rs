@@ -1,10 +1,10 @@
 //! Records of key discovery, which handles and jobs submitted at levels 2 and 3. Logs still hold
 //! them.
 
-use plimsoll::encode_value;
 use plimsoll::prelude::*;
 use plimsoll::schedule::{JOBS, JobId};
 use plimsoll::thunk::Thunk;
+use plimsoll_core::codec::encode_value;
 use plimsoll_core::record::{Keys, Rules, Submitted, legacy};
 use plimsoll_core::thunk::job::Run;
 use plimsoll_core::thunk::{Guarded, Guards};

@@ -278,7 +278,7 @@ impl Model {
                 .map(|(key, value)| (key, Some(value)))
                 .collect();
             for entry in all {
-                to.submit_raw(to.next_id(), &Put { entries: vec![entry] })
+                to.submit(&Administer::Load(vec![(entry.0, Some(entry.1))]))
                     .await
                     .unwrap();
             }

@@ -157,7 +157,7 @@ fn ends_have_ids_of_the_transaction_and_reservations_of_the_start_however_they_a
     let (mailbox, stages) = staged::start(registry, id(), holder(), staging, no_reads);
     let mut stages = pin!(stages);
     let crowded = Outcome::Aborted(Abort::Refused("too many".into()));
-    let since = Outcome::Committed(plimsoll::encode_value(&at(30)).unwrap());
+    let since = Outcome::Committed(plimsoll_core::codec::encode_value(&at(30)).unwrap());
     let mut ends = Vec::new();
     let mut reservations = Vec::new();
     // It is refused, or has expired before it is looked at: the stages go on without.

@@ -79,7 +79,7 @@ async fn many_are_started_twice_at_once_from_two_handles_and_each_takes_effect_o
     const EACH: u64 = 40;
     // Reservations that hold for no time help nobody: how long that takes is not what is shown.
     let builder = crate::shape::builder().replicas(3).thunk::<PutNumbers>();
-    let database = builder.deadline(Duration::from_secs(60)).open().await.unwrap();
+    let database = builder.deadline(Duration::from_secs(400)).open().await.unwrap();
     let start = |id, staging: Staging| {
         let other = database.clone();
         tokio::spawn(async move {

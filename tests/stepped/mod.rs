@@ -7,17 +7,17 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use plimsoll::encode_value;
 use plimsoll::prelude::*;
 use plimsoll::schedule::JOBS;
 use plimsoll::table::Definition;
 use plimsoll::table::catalog::{TABLES, TableState};
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_core::codec::encode_value;
 use plimsoll_core::record::Rules;
 use plimsoll_core::table::own::OwnTable;
 use plimsoll_core::thunk::administer::Administer;
 use plimsoll_core::thunk::protected::is_protected;
-use plimsoll_core::thunk::{Keys, Portion, Put, Registry, Submitted, View};
+use plimsoll_core::thunk::{Keys, Portion, Registry, Submitted, View};
 use plimsoll_core::transaction::{Outcome, ThunkId, Transaction, Versioned};
 use plimsoll_engine::client::admit_submitted;
 
@@ -88,8 +88,9 @@ impl Stepped {
 
     /// Copies the rows and the catalog into a real database.
     pub(crate) async fn load_into(&self, database: &Plimsoll) {
-        let (own, entries): (Vec<_>, _) = self.rows.clone().into_iter().partition(|(key, _)| is_protected(key));
-        database.submit_raw(database.next_id(), &Put { entries }).await.unwrap();
+        let (own, rows): (Vec<_>, Vec<_>) = self.rows.clone().into_iter().partition(|(key, _)| is_protected(key));
+        let rows = rows.into_iter().map(|(key, value)| (key, Some(value))).collect();
+        database.submit(&Administer::Load(rows)).await.unwrap();
         let own = own.into_iter().map(|(key, value)| (key, Some(value))).collect();
         database.submit(&Administer::Load(own)).await.unwrap();
     }
@@ -132,7 +133,8 @@ pub(crate) fn stamp_as_of(level: u32, record: &mut Transaction) {
         3 => Rules::Level3,
         4 => Rules::Level4,
         5 => Rules::Level5,
-        6 | 7 => Rules::Level6,
+        6 => Rules::Level6,
+        7 => Rules::Level7,
         _ => panic!("level {level} has no rules of its own"),
     };
 }

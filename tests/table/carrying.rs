@@ -2,18 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use plimsoll::encode_value;
 use plimsoll::limits::VALUE_BYTES_MAX;
 use plimsoll::prelude::*;
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::{Outcome, ThunkId, Versioned};
+use plimsoll_core::codec::encode_value;
 use plimsoll_core::thunk::{Direction, Get, Keys, Portion, Put, Registry, Submitted, View};
 use plimsoll_engine::client::admit_submitted;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::{STRICT, builder};
-use crate::stepped::stamp_as_of;
+use crate::stepped::{Stepped, stamp_as_of};
 
 const LIKE_EXPIRED: &[u8] = b"a file\x01\0\x01\0\0\0\0\0\0\0\x0a\xffrow:v1\xff";
 
@@ -127,10 +127,19 @@ fn a_skipped_field_is_not_taken_for_a_missing_one() {
             }
         }
     }
-    let table = Table::<(), New>::new("t").evolved_from::<Old>();
-    let roles = |row| table.decode_value(&table.key(()), &row).unwrap().roles.len();
-    assert_eq!(roles(table.encode_value(&New { roles: Vec::new() }).unwrap()), 0);
+    const TABLE: Table<(), New> = Table::new("t").evolved_from::<Old>();
+    let roles = |row| TABLE.decode_value(&TABLE.key(()), &row).unwrap().roles.len();
+    assert_eq!(roles(TABLE.encode_value(&New { roles: Vec::new() }).unwrap()), 0);
     assert_eq!(roles(Table::<(), Old>::new("t").encode_value(&Old {}).unwrap()), 1);
+
+    // At level 4 a row cannot say that it needs no conversion, so only the skipped name shows it.
+    #[thunk]
+    fn save_without_roles(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
+        TABLE.put(tx, (), &New { roles: Vec::new() })?;
+        assert_eq!(TABLE.get(tx, ())?.map(|row| row.roles), Some(Vec::new()));
+        Ok(())
+    }
+    Stepped::at(4).call(&save_without_roles()).unwrap();
 }
 
 #[test]

@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
-use plimsoll::encode_value;
 use plimsoll::prelude::*;
 use plimsoll::runtime::{OpenError, TableError};
 use plimsoll::table::catalog::TABLES;
 use plimsoll::table::{Definition, IndexedTable, Taken};
-use plimsoll::thunk::{Delete, Put};
+use plimsoll::thunk::Put;
+use plimsoll_core::codec::encode_value;
+use plimsoll_core::thunk::administer::Administer;
 use serde::{Deserialize, Serialize};
 
 use super::{STRICT, all, builder};
@@ -166,8 +167,8 @@ async fn no_typed_write_bypasses_an_index_and_the_check_finds_a_raw_one() {
     ] {
         assert!(error.to_string().contains("bypass"), "{error}");
     }
-    let keys = vec![PLAIN.key(1), BY_EMAIL.key("bob")];
-    database.submit_raw(database.next_id(), &Delete { keys }).await.unwrap();
+    let damage = vec![(PLAIN.key(1), None), (BY_EMAIL.key("bob"), None)];
+    database.submit(&Administer::Load(damage)).await.unwrap();
     let check = database.check_indexes("users").await.unwrap();
     assert!(
         check.faults == 2 && check.examples[0].starts_with("users[2] names"),

@@ -25,7 +25,7 @@ async fn charge(_: Run<'_, ()>) -> Result<(), ActionError> {
     Ok(())
 }
 
-#[thunk(internal)]
+#[thunk]
 fn charged(tx: &mut Evaluation<'_>, _call: Charge, result: Result<(), Failed>) -> Result<(), Abort> {
     PAID.put(tx, "action", &result.is_ok())
 }
@@ -41,6 +41,11 @@ async fn assert_refuses(database: &Plimsoll) {
     let errors = [
         database.submit(&mark("client")).await.unwrap_err().to_string(),
         database.submit(&mark_declared("client")).await.unwrap_err().to_string(),
+        database
+            .submit(&charged(charge(), Ok(())))
+            .await
+            .unwrap_err()
+            .to_string(),
         database.dry_run(&mark("client")).await.unwrap_err().to_string(),
         database
             .staged(async |_| Ok(mark("client")))
@@ -80,7 +85,12 @@ mod earlier {
 async fn a_node_refuses_it_from_a_client_whose_build_has_it_as_an_ordinary_thunk() {
     let cluster = Cluster::begun("internal-thunks", 1, 1, crate::shape::cluster(1));
     let node = cluster.node(1, cluster.credentials(Some(1)));
-    let node = node.thunks::<(Mark, MarkDeclared)>().open().await.unwrap();
+    let node = node
+        .thunks::<(Mark, MarkDeclared)>()
+        .action::<Charge>()
+        .open()
+        .await
+        .unwrap();
     let client = cluster.client(&[1]).await;
     client.register::<earlier::Mark>().await.unwrap();
     let error = client.submit(&earlier::mark("client")).await.unwrap_err().to_string();

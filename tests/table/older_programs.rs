@@ -5,7 +5,7 @@ use plimsoll::schedule::{FAILURES, JOBS, JobId};
 use plimsoll::table::IndexedTable;
 use plimsoll::thunk::{Delete, DeleteRange, Operation, Operations, Put};
 use plimsoll::transaction::{Outcome, ThunkId};
-use plimsoll::{decode_value, encode_value};
+use plimsoll_core::codec::{decode_value, encode_value};
 use serde::{Deserialize, Serialize};
 
 use super::{HOUR, STRICT, all, builder, until};

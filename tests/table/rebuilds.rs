@@ -65,6 +65,31 @@ fn after_dropping(level: u32) -> Stepped {
 }
 
 #[test]
+fn a_new_unique_key_waits_for_the_first_build_from_level_7_on_unless_the_index_is_online() {
+    const ONLINE: IndexedTable<u64, u64> = USERS.declaring(&[SEATS.index(1).online()]);
+    #[thunk]
+    fn sit_online(tx: &mut Evaluation<'_>, user: u64, seat: u64) -> Result<(), Abort> {
+        ONLINE.put(tx, user, &seat)
+    }
+    for (level, is_online, waits) in [(6, false, false), (7, false, true), (7, true, false)] {
+        let (mut rows, table) = (
+            Stepped::at(level),
+            Definition::from(if is_online { ONLINE } else { USERS }),
+        );
+        rows.deploy(&PLAIN.into()).unwrap();
+        rows.rows
+            .extend((0..ROWS).map(|user| PLAIN.entry(user, &user).unwrap()));
+        rows.declare(&table).unwrap();
+        let duplicate = match is_online {
+            true => rows.call(&sit_online(ROWS, ROWS - 1)),
+            false => rows.call(&sit(ROWS, ROWS - 1)),
+        };
+        assert_eq!(duplicate.is_err_and(|why| why.contains("cannot be used yet")), waits);
+        assert_eq!(rows.deploy(&table).is_ok(), waits);
+    }
+}
+
+#[test]
 fn only_a_new_unique_key_waits_for_a_rebuild_and_only_from_level_5_on() {
     for level in [4, 5] {
         let mut rows = after_dropping(level);

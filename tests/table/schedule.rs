@@ -157,7 +157,10 @@ async fn a_retry_forgets_the_failure_that_pauses_a_job() {
     let (job, mut failure) = all(&database, FAILURES).await.remove(0);
     failure.error = "skipped; the job is paused while build 7 is active".into();
     (failure.will_retry, failure.count) = (true, 100);
-    let paused = (FAILURES.key(job), Some(plimsoll::encode_value(&failure).unwrap()));
+    let paused = (
+        FAILURES.key(job),
+        Some(plimsoll_core::codec::encode_value(&failure).unwrap()),
+    );
     database.submit(&Administer::Load(vec![paused])).await.unwrap();
     assert_eq!(database.submit(&Administer::Retry(jobs)).await.unwrap().output, 1);
     let has_run_anew = async || {
@@ -293,4 +296,16 @@ async fn a_recurring_job_follows_its_first_time_and_keeps_a_run_that_is_due() {
         );
     }
     database.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_recurring_job_cannot_begin_before_timestamps_do() {
+    #[thunk]
+    fn nightly(tx: &mut Evaluation<'_>) -> Result<JobId, Abort> {
+        let in_2020 = plimsoll::time::Hlc::from_unix_millis(1_577_847_600_000);
+        tx.schedule_every_from("nightly", in_2020, 24 * HOUR, &Nightly {})
+    }
+    let database = super::builder().thunk::<Nightly>().open().await.unwrap();
+    let error = database.submit(&nightly()).await.unwrap_err();
+    assert!(error.to_string().contains("2024"), "{error}");
 }

@@ -3,6 +3,8 @@
 
 mod changed;
 mod largest;
+mod named;
 mod nested;
+mod one_encoding;
 mod stack;
 mod unreadable;

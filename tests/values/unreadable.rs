@@ -154,18 +154,16 @@ impl Thunk for PutSparse {
             note: self.note,
             number: 1,
         };
-        match self.in_table {
-            true if self.note.is_none() => ONE_WAY.put(
-                evaluation,
-                1,
-                &OneWay {
-                    secret: 1,
-                    first: 2,
-                    second: None,
-                },
-            ),
-            true => ROWS.put(evaluation, 1, &row),
-            false => evaluation.put_as(&Key::from("raw"), &row),
+        let one_way = OneWay {
+            secret: 1,
+            first: 2,
+            second: None,
+        };
+        match (self.in_table, self.note) {
+            (true, None) => ONE_WAY.put(evaluation, 1, &one_way),
+            (false, None) => evaluation.put_as(&Key::from("raw"), &one_way),
+            (true, Some(_)) => ROWS.put(evaluation, 1, &row),
+            (false, Some(_)) => evaluation.put_as(&Key::from("raw"), &row),
         }
     }
 }
@@ -210,10 +208,7 @@ async fn what_a_thunk_writes_or_gives_and_nobody_could_read_aborts_it() {
         else {
             panic!("{refused:?}")
         };
-        assert!(
-            why.contains(if in_table { "secret" } else { "skip_serializing_if" }),
-            "{why}"
-        );
+        assert!(why.contains("secret"), "{why}");
         let committed = database
             .submit(&PutSparse {
                 in_table,

@@ -1,5 +1,7 @@
 //! `import`: writes the keys and values in lines of JSON.
 
+mod indexed;
+
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::path::PathBuf;
@@ -14,13 +16,15 @@ use plimsoll_core::thunk::administer::Administer;
 use plimsoll_core::thunk::protected::is_protected;
 use plimsoll_engine::engine::restores::IMPORTING;
 
+use plimsoll::Refusal;
 use plimsoll::internal::text::{Lines, content};
-use plimsoll::runtime::SubmitError;
+use plimsoll::runtime::ReadError;
 use plimsoll_core::thunk::{Put, Restoring};
 use serde_json::json;
 use tokio::sync::mpsc::{Receiver, channel};
 use tokio::task::JoinSet;
 
+use self::indexed::IndexedTables;
 use super::export::Row;
 use super::{Answer, Failure};
 use crate::ask::Ask;
@@ -31,8 +35,9 @@ const ABOUT: &str = "\
 The input has the format of `plimsoll export`. Up to 100 lines are written per transaction, and
 several transactions run concurrently, so a key that appears twice may get either value. At a bad
 line the import stops, after writing all rows above it. If the import is interrupted, run it again;
-existing values are overwritten. The catalog and the jobs of an export are written last, and only if
-every line is good. No job runs meanwhile.";
+existing values are overwritten. A table with indexes must be empty, or have these very rows. The
+catalog and the jobs of an export are written last, and only if every line is good. No job runs
+while those or an indexed table are written.";
 
 /// How much one transaction writes.
 const ROWS_MAX: usize = 100;
@@ -62,6 +67,9 @@ impl Ask for ImportArguments {
 
     async fn ask(&self, database: &Plimsoll) -> Result<Answer, Failure> {
         let Input { name, source } = Input::open(&self.file)?;
+        let mut marker = Marker::read(database).await.map_err(Failure::Failed)?;
+        let indexed = IndexedTables::read(database, marker.is_set).await;
+        let indexed = indexed.map_err(|error| Failure::Failed(error.to_string()))?;
         let map = Arc::new(OnceLock::new());
         let mut batches = batches(source, Arc::clone(&map));
         let (mut under_way, mut written, mut failed) = (JoinSet::new(), 0, 0);
@@ -77,11 +85,15 @@ impl Ask for ImportArguments {
                     Some(Ok(mut entries)) => {
                         let own: Batch = entries.extract_if(.., |(key, _)| is_protected(key)).collect();
                         protected.extend((!own.is_empty()).then_some(own));
-                        let (database, put) = (database.clone(), Put { entries });
-                        under_way.spawn(async move {
-                            let result = database.submit_raw(database.next_id(), &put).await;
-                            (put.entries.len(), result.err())
-                        });
+                        let count = entries.len();
+                        let of_tables = entries.extract_if(.., |(key, _)| indexed.has(key)).collect();
+                        match marker.prepare(database, &indexed, of_tables).await {
+                            Ok(of_tables) => {
+                                let database = database.clone();
+                                under_way.spawn(async move { (count, write(&database, entries, of_tables).await.err()) });
+                            }
+                            Err(why) => (is_reading, problem) = (false, Some(why)),
+                        }
                     }
                     Some(Err(why)) => (is_reading, problem) = (false, Some(format!("{name}: {why}"))),
                     None => is_reading = false,
@@ -97,8 +109,11 @@ impl Ask for ImportArguments {
                 },
             }
         }
-        if !protected.is_empty() && problem.is_none() {
-            problem = load(database, protected, &mut written).await.err();
+        if problem.is_none() {
+            problem = marker.finish(database, protected, &mut written).await.err();
+        }
+        if let Some(why) = problem.as_mut().filter(|_| marker.is_set) {
+            why.push_str("; jobs may stay paused until an import succeeds");
         }
         match (problem, failed) {
             (None, _) => Ok(Answer::new(
@@ -113,33 +128,79 @@ impl Ask for ImportArguments {
     }
 }
 
-/// Writes the catalog and the schedule, which must not see a part of the rows. No job runs before all
-/// are there, because one may cancel another.
-async fn load(database: &Plimsoll, batches: Vec<Batch>, written: &mut usize) -> Result<(), String> {
-    let (marker, own) = (Key::from(Restoring::UNFINISHED), Value::from(IMPORTING));
-    if database
-        .get(marker.clone())
-        .await
-        .map_err(|error| error.to_string())?
-        .is_some_and(|found| found != own)
-    {
-        return Err("a restore is under way; finish it first".to_owned());
+/// Writes one batch. Only privileged code may write the keys of indexed tables.
+async fn write(database: &Plimsoll, entries: Batch, of_tables: Batch) -> Result<(), String> {
+    if !entries.is_empty() {
+        let put = database.submit(&Put { entries }).await;
+        put.map_err(|error| error.to_string())?;
     }
-    let write = async |entries| {
-        database
-            .submit_raw(database.next_id(), &Administer::Load(entries))
-            .await
-            .map(drop)
-    };
-    let unfinished = |error: SubmitError| format!("{error}; jobs may stay paused until the import is run again");
-    write(vec![(marker.clone(), Some(own))]).await.map_err(unfinished)?;
-    for entries in batches {
-        let count = entries.len();
-        let entries = entries.into_iter().map(|(key, value)| (key, Some(value)));
-        write(entries.collect()).await.map_err(unfinished)?;
-        *written += count;
+    if !of_tables.is_empty() {
+        load(database, of_tables).await?;
     }
-    write(vec![(marker, None)]).await.map_err(unfinished)
+    Ok(())
+}
+
+async fn load(database: &Plimsoll, entries: Batch) -> Result<(), String> {
+    let entries = entries.into_iter().map(|(key, value)| (key, Some(value))).collect();
+    let loaded = database.submit(&Administer::Load(entries)).await;
+    loaded.map(drop).map_err(|error| error.to_string())
+}
+
+/// The key that says that an import is unfinished. No job runs while it is set, because a job must
+/// not see a part of an index, and one job may cancel another.
+struct Marker {
+    is_set: bool,
+}
+
+impl Marker {
+    async fn read(database: &Plimsoll) -> Result<Self, String> {
+        match database.get(Restoring::UNFINISHED).await {
+            Ok(Some(found)) if found != Value::from(IMPORTING) => {
+                Err("a restore is under way; finish it first".to_owned())
+            }
+            Ok(found) => Ok(Self {
+                is_set: found.is_some(),
+            }),
+            // Such a client cannot set it either.
+            Err(ReadError::Refused(Refusal::OutOfScope { .. })) => Ok(Self { is_set: false }),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    async fn set(&mut self, database: &Plimsoll) -> Result<(), String> {
+        if self.is_set {
+            return Ok(());
+        }
+        // A restore may have begun since the import did.
+        Self::read(database).await?;
+        self.is_set = true;
+        load(database, vec![(Restoring::UNFINISHED.into(), IMPORTING.into())]).await
+    }
+
+    /// Returns those keys of indexed tables that are to be written, and sets the marker for them.
+    async fn prepare(&mut self, database: &Plimsoll, indexed: &IndexedTables, rows: Batch) -> Result<Batch, String> {
+        let missing = indexed.missing(database, rows).await?;
+        if !missing.is_empty() {
+            self.set(database).await?;
+        }
+        Ok(missing)
+    }
+
+    /// Writes the catalog and the schedule, which must not see a part of the rows, and removes the
+    /// marker.
+    async fn finish(&mut self, database: &Plimsoll, batches: Vec<Batch>, written: &mut usize) -> Result<(), String> {
+        for entries in batches {
+            self.set(database).await?;
+            let count = entries.len();
+            load(database, entries).await?;
+            *written += count;
+        }
+        if self.is_set {
+            let removal = Administer::Load(vec![(Restoring::UNFINISHED.into(), None)]);
+            database.submit(&removal).await.map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
 }
 
 /// The rows of the input, up to its first problem. They come from a thread of their own, because

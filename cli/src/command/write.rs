@@ -70,14 +70,20 @@ pub(crate) struct PutArguments {
     access: Access,
 }
 
-/// Remove one key, or all keys of a range.
+/// Remove one key, all keys of a range, or all rows of a table.
 #[derive(Args)]
 #[command(after_help = EXIT_STATUS)]
 pub(crate) struct DeleteArguments {
     /// The key. Without it, --prefix, --from or --to name a range of any size. With --table, it is the
     /// key of a row in JSON, and the index entries of the row go too.
-    #[arg(required_unless_present_any = ["prefix", "from", "to"], conflicts_with_all = ["prefix", "from", "to"])]
+    #[arg(
+        required_unless_present_any = ["prefix", "from", "to", "all"],
+        conflicts_with_all = ["prefix", "from", "to", "all"]
+    )]
     key: Option<String>,
+    /// With --table, remove all its rows and their index entries.
+    #[arg(long, requires = "table", conflicts_with_all = ["id", "prefix", "from", "to"])]
+    all: bool,
     #[command(flatten)]
     span: Span,
     #[command(flatten)]
@@ -150,6 +156,11 @@ impl Ask for DeleteArguments {
     }
 
     async fn ask(&self, database: &Plimsoll) -> Result<Answer, Failure> {
+        if let Some(table) = self.span.table.as_ref().filter(|_| self.all) {
+            let cleared = database.clear_table(table).await;
+            cleared.map_err(|error| Failure::Failed(error.to_string()))?;
+            return Ok(Answer::new("all rows are removed\n", json!({ "cleared": table })));
+        }
         let Some(key) = &self.key else {
             let range = self.span.range(self.form).map_err(Failure::Usage)?;
             if range.start().as_bytes().is_empty() && range.end().is_none() {

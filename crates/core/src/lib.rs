@@ -15,6 +15,7 @@ pub mod maps;
 mod names;
 pub mod query;
 pub mod role;
+mod rules;
 pub mod time;
 // Encodings and arithmetic.
 pub mod codec;

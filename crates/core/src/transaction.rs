@@ -20,7 +20,7 @@ use crate::codec;
 use crate::id::TransactionId;
 use crate::key::{Key, KeyRange, Value};
 use crate::limits::ABORT_TEXT_BYTES_MAX;
-use crate::record::{Header, Submitted, legacy};
+use crate::record::{Header, Rules, Submitted, legacy};
 use crate::time::{Hlc, Timestamp};
 
 /// The target in the log of what happens to single transactions. Every event has the `id`, so a
@@ -374,8 +374,9 @@ impl Abort {
     /// [`reason`](Abort::reason) and `SubmitError::reason`.
     /// No part of the transaction takes effect.
     ///
-    /// If the reason has more than [`ABORT_TEXT_BYTES_MAX`] bytes or no encoding, only its text is
-    /// kept.
+    /// A reason may be of any type that a row may have. If it has more than
+    /// [`ABORT_TEXT_BYTES_MAX`] bytes or no encoding, the caller gets only its text, which then
+    /// says so.
     ///
     /// ```
     /// # use plimsoll_core as plimsoll;
@@ -407,7 +408,25 @@ impl Abort {
                     .unwrap_or(encoded);
                 Self::Declined { text, reason }
             }
-            Err(_) => Self::Refused(text),
+            Err(_) if !codec::follows(Rules::Level7) => Self::Refused(text),
+            Err(_) => Self::because_by_name(text, reason),
+        }
+    }
+
+    /// The same for a reason that has no encoding by position, such as one with a decimal.
+    #[cold]
+    fn because_by_name<E: Serialize + DeserializeOwned>(text: String, reason: &E) -> Self {
+        let encoded = codec::call::by_name(reason).map(|named| {
+            let plain = Value::new(codec::without_annex(named.as_bytes()));
+            codec::with_names(&codec::labelled::<E>(&plain), &named)
+        });
+        match encoded {
+            Some(reason) if reason.as_bytes().len() <= ABORT_TEXT_BYTES_MAX => Self::Declined { text, reason },
+            _ => Self::Refused(format!(
+                "the thunk's {} cannot be returned, because it exceeds {ABORT_TEXT_BYTES_MAX} bytes or has no \
+                 encoding; it says: {text}",
+                crate::names::type_name::<E>()
+            )),
         }
     }
 
@@ -415,10 +434,20 @@ impl Abort {
     /// another reason, or none of this type. Types are told apart by their names and by those of
     /// their variants or fields.
     pub fn reason<E: DeserializeOwned>(&self) -> Option<E> {
-        match self {
-            Self::Declined { reason, .. } if !codec::has_other_label::<E>(reason) => codec::decode_value(reason).ok(),
-            _ => None,
+        let Self::Declined { reason, .. } = self else {
+            return None;
+        };
+        if let Some((_, named)) = codec::split_names(reason).filter(|_| codec::follows(Rules::Level7)) {
+            let named = Value::new(named);
+            if !codec::is_named_as::<E>(reason, &named) {
+                return None;
+            }
+            return codec::call::decode_output(&named).ok();
         }
+        if codec::has_other_label::<E>(reason) {
+            return None;
+        }
+        codec::decode_value(reason).ok()
     }
 
     /// The same abort with a reason that does not name its type; `None` if it is that already.

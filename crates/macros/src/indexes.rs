@@ -18,7 +18,8 @@ pub(crate) struct Indexes {
     pub(crate) declared: Vec<TokenStream>,
 }
 
-/// `KIND` or `KIND(FIELDS)`, followed by any of `, version = N`, `, sparse` and `, retired`.
+/// `KIND` or `KIND(FIELDS)`, followed by any of `, version = N`, `, sparse`, `, online` and
+/// `, retired`.
 pub(crate) struct Index {
     kind: Ident,
     fields: Vec<Ident>,
@@ -27,6 +28,7 @@ pub(crate) struct Index {
     is_sparse: bool,
     /// Whether the field is a list, of which each element has an entry.
     is_of_each: bool,
+    is_online: bool,
     is_retired: bool,
 }
 
@@ -45,6 +47,7 @@ impl Index {
             version: 0,
             is_sparse: false,
             is_of_each: false,
+            is_online: false,
             is_retired: false,
         })
     }
@@ -56,12 +59,18 @@ impl Parse for Index {
         while input.parse::<Option<Token![,]>>()?.is_some() && !input.is_empty() {
             match input.parse::<Ident>()? {
                 word if word == "retired" => index.is_retired = true,
+                word if word == "online" => index.is_online = true,
                 word if word == "sparse" => index.is_sparse = true,
                 word if word == "version" => {
                     input.parse::<Token![=]>()?;
                     index.version = input.parse::<LitInt>()?.base10_parse()?;
                 }
-                word => return Err(Error::new(word.span(), "expected `version = N`, `sparse` or `retired`")),
+                word => {
+                    return Err(Error::new(
+                        word.span(),
+                        "expected `version = N`, `sparse`, `online` or `retired`",
+                    ));
+                }
             }
         }
         Ok(index)
@@ -188,7 +197,9 @@ impl Indexes {
             + (u32::from(index.is_of_each) << 21);
         let version = 4 * u32::from(index.version) + of_kind;
         let retired = index.is_retired.then(|| quote!(.retired()));
-        self.declared.push(quote!(Self::#constant.index(#version) #retired));
+        let online = index.is_online.then(|| quote!(.online()));
+        self.declared
+            .push(quote!(Self::#constant.index(#version) #online #retired));
         Ok(())
     }
 }

@@ -2,6 +2,7 @@
 
 use proc_macro2::TokenStream;
 use quote::quote;
+use syn::ext::IdentExt;
 use syn::parse::{Parse, ParseStream};
 use syn::punctuated::Punctuated;
 use syn::{Data, DeriveInput, Error, Ident, LitInt, LitStr, Token, Type, parenthesized, token};
@@ -129,6 +130,9 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
     let with_rule =
         (!rules.is_empty()).then(|| quote!(.with_own_rule(|row: &Self, entries| { #(#rules)* }, &[#(#declared),*])));
     let tables = (!tables.is_empty()).then(|| quote!(impl #name { #(#tables)* }));
+    let name_of = |field: &Ident| field.unraw().to_string();
+    let key_names = key.iter().map(name_of);
+    let field_names = data.fields.iter().filter_map(|field| field.ident.as_ref()).map(name_of);
     Ok(quote! {
         #tables
 
@@ -136,6 +140,7 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
             type Key = #kind;
 
             const TABLE: ::plimsoll::table::Table<Self::Key, Self> = ::plimsoll::table::Table::new(#table)
+                .keyed_by(&[#(#key_names),*], &[#(#field_names),*])
                 #partition #(#older)*
                 #with_rule;
 

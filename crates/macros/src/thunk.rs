@@ -92,6 +92,11 @@ fn expand_as(
     let refusal_type = refusal_type(returned);
     let holder = crate::holder::define(&vis, &kind, &arguments);
     let made = format!("The {word} [`{kind}`] with these arguments.");
+    let unused = if is_query {
+        "a query does nothing until it is passed to the database"
+    } else {
+        "a thunk does nothing until it is submitted, scheduled or passed to `tx.call`"
+    };
     Ok(quote! {
         #(#docs)*
         #holder
@@ -120,6 +125,7 @@ fn expand_as(
         }
 
         #[doc = #made]
+        #[must_use = #unused]
         #[allow(dead_code, clippy::too_many_arguments)]
         #vis fn #function(#(#parameters),*) -> #kind {
             #kind { #(#values),* }

@@ -111,7 +111,7 @@ pub async fn charge(run: Run<'_, Provider>, seat: u32, customer: &str, cents: i6
 }
 
 /// Takes the result of [`charge`], once.
-#[thunk(name = "shop.charged", internal)]
+#[thunk(name = "shop.charged")]
 pub fn charged(tx: &mut Evaluation<'_>, call: Charge, result: Result<String, Failed>) -> Result<(), Abort> {
     let mut ticket = sold(tx, call.seat)?;
     match result {

@@ -4,10 +4,10 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use plimsoll::encode_value;
 use plimsoll::prelude::*;
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::{ThunkId, Versioned};
+use plimsoll_core::codec::encode_value;
 use plimsoll_core::thunk::{Portion, Put, Registry, View};
 use plimsoll_engine::client::admit;
 

@@ -442,7 +442,7 @@ async fn the_rows_of_a_table_are_read_scanned_and_watched_with_their_types() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn add_refuses_a_typed_row_and_takes_any_raw_eight_bytes_as_a_number() {
+async fn add_refuses_a_typed_row_and_text_of_any_length() {
     let service = with_orders().await;
     let add = async |key: &Value| {
         let body = json!({ "operations": [{ "add": { "key": key, "number": 1 } }] });
@@ -453,8 +453,8 @@ async fn add_refuses_a_typed_row_and_takes_any_raw_eight_bytes_as_a_number() {
     service.asked("PUT", "/v1/kv/text", "", b"1234").await;
     add(&json!("text")).await.assert_error(409, "bytes");
     service.asked("PUT", "/v1/kv/text", "", b"12345678").await;
-    assert_eq!(add(&json!("text")).await.status, 200);
-    assert_eq!(service.get("/v1/kv/text").await.text(), "22345678");
+    add(&json!("text")).await.assert_error(409, "is text");
+    assert_eq!(service.get("/v1/kv/text").await.text(), "12345678");
 }
 
 super::grouped::also_with_groups!(
@@ -464,7 +464,7 @@ super::grouped::also_with_groups!(
     a_key_of_any_bytes_has_a_url,
     a_scan_runs_in_either_direction_in_pages_that_are_cut_by_bytes,
     a_dry_run_shows_what_would_happen_and_changes_nothing,
-    add_refuses_a_typed_row_and_takes_any_raw_eight_bytes_as_a_number,
+    add_refuses_a_typed_row_and_text_of_any_length,
 );
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use plimsoll::encode_value;
 use plimsoll::id::{NodeId, TransactionId};
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_core::codec::encode_value;
 use plimsoll_core::transaction::{Abort, Outcome, Record};
 use plimsoll_engine::client::admit;
 use plimsoll_engine::executor::SerialExecutor;

@@ -16,9 +16,8 @@ use plimsoll_core::key::{Direction, Key, KeyRange};
 use plimsoll_core::schedule::FAILURES;
 use plimsoll_core::table::catalog::{self, TABLES, TableState};
 use plimsoll_core::table::{Definition, KeyType, name_in, range_of};
-use plimsoll_core::thunk::{DeleteRanges, RESERVED_PREFIX, Refuse, Restoring, Thunk};
-use plimsoll_core::transaction::{Abort, Footprint, ThunkId};
-use plimsoll_engine::client::NotSubmitted;
+use plimsoll_core::thunk::{DeleteRanges, Refuse, Restoring, Thunk};
+use plimsoll_core::transaction::Abort;
 use plimsoll_protocol::node::Standing;
 use plimsoll_protocol::{Query, ReadMode, Refusal, Scan};
 
@@ -68,6 +67,14 @@ pub struct IndexCheck {
     pub faults: u64,
     /// The first of them, in words.
     pub examples: Vec<String>,
+}
+
+/// What is left to do in order to clear a table.
+struct Clearing {
+    /// The ranges that belong to the table alone.
+    ranges: Vec<KeyRange>,
+    /// Whether its rows are gone already, with their entries.
+    is_cleared: bool,
 }
 
 impl Plimsoll {
@@ -176,8 +183,11 @@ impl Plimsoll {
     ///
     /// See [`TableError`].
     pub async fn clear_table(&self, table: &str) -> Result<(), TableError> {
-        let ranges = self.ranges_to_clear(table).await?;
-        Ok(self.submit(&DeleteRanges { ranges }).await.map(drop)?)
+        let Clearing { ranges, is_cleared } = self.begin_clearing(table).await?;
+        if !is_cleared {
+            self.submit(&DeleteRanges { ranges }).await?;
+        }
+        Ok(())
     }
 
     /// Like [`clear_table`](Plimsoll::clear_table), and removes the table from the catalog too, so
@@ -187,7 +197,7 @@ impl Plimsoll {
     ///
     /// See [`TableError`].
     pub async fn drop_table(&self, table: &str) -> Result<(), TableError> {
-        let mut ranges = self.ranges_to_clear(table).await?;
+        let mut ranges = self.begin_clearing(table).await?.ranges;
         self.shared
             .dropped
             .lock()
@@ -262,9 +272,8 @@ impl Plimsoll {
         }
     }
 
-    /// The ranges that belong to a table alone. Its entries in any others are removed with their
-    /// rows.
-    async fn ranges_to_clear(&self, table: &str) -> Result<Vec<KeyRange>, TableError> {
+    /// Finds the ranges of a table. If it shares an index, this removes its rows one by one.
+    async fn begin_clearing(&self, table: &str) -> Result<Clearing, TableError> {
         let all = match self
             .rows(ReadMode::Strict, TABLES, Scan::forward(TABLES.all(), usize::MAX))
             .await
@@ -294,7 +303,10 @@ impl Plimsoll {
             ))
             .await?;
         }
-        Ok(own)
+        Ok(Clearing {
+            ranges: own,
+            is_cleared: !shared.is_empty(),
+        })
     }
 
     pub(crate) fn own<'a>(&self, table: &'a Definition) -> OwnTable<'a> {
@@ -305,21 +317,6 @@ impl Plimsoll {
     async fn table_state(&self, table: &str) -> Result<TableState, TableError> {
         let state = self.row(ReadMode::Strict, TABLES, table).await?;
         state.ok_or_else(|| TableError::NotRegistered(table.to_owned()))
-    }
-
-    /// Refuses a built-in thunk that would write to a registered table with indexes.
-    pub(super) fn check_indexes_kept<T: Thunk>(&self, thunk: &T) -> Result<(), NotSubmitted> {
-        match T::NAME.starts_with(RESERVED_PREFIX) {
-            true => self.check_built_in(&|| thunk.footprint(), ThunkId::of::<T>()),
-            false => Ok(()),
-        }
-    }
-
-    fn check_built_in(&self, footprint: &dyn Fn() -> Footprint, thunk: ThunkId) -> Result<(), NotSubmitted> {
-        match self.registry().bypassed_by(footprint) {
-            Some(table) => Err(NotSubmitted::BypassesIndexes { thunk, table }),
-            None => Ok(()),
-        }
     }
 
     /// Enters a table into the catalog. The inner error says why its definition is refused.

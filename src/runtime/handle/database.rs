@@ -163,7 +163,6 @@ impl Plimsoll {
     pub async fn submit<T: Thunk>(&self, thunk: &T) -> Result<Committed<T::Output>, SubmitError> {
         // Checks for room first, so that nothing is built and then thrown away.
         self.shared.check_room().map_err(SubmitError::Refused)?;
-        self.check_indexes_kept(thunk)?;
         let call = self.encode(thunk)?;
         committed(&self.settle_under_new_id(call).await?)
     }
@@ -204,17 +203,6 @@ impl Plimsoll {
     /// See [`SubmitError`]. [`SubmitError::may_have_happened`] says whether the transaction may
     /// have taken effect.
     pub async fn submit_as<T: Thunk>(&self, id: TransactionId, thunk: &T) -> Result<Committed<T::Output>, SubmitError> {
-        self.check_indexes_kept(thunk)?;
-        self.submit_raw(id, thunk).await
-    }
-
-    /// The same for a program that copies rows together with their index entries.
-    #[doc(hidden)]
-    pub async fn submit_raw<T: Thunk>(
-        &self,
-        id: TransactionId,
-        thunk: &T,
-    ) -> Result<Committed<T::Output>, SubmitError> {
         // Checks for room first, so that nothing is built and then thrown away.
         self.shared.check_room().map_err(SubmitError::Refused)?;
         let call = self.encode(thunk)?;

@@ -430,7 +430,7 @@ pub fn can_run(registry: &Registry, action: &Pending) -> bool {
 
 impl Registry {
     /// Adds an action, and the thunk of its `then` unless that is registered already. The nodes
-    /// need it, and so does each handle that runs a worker for it.
+    /// need it, and so does each handle that runs a worker for it. No client may call the `then`.
     ///
     /// # Errors
     ///
@@ -443,6 +443,10 @@ impl Registry {
         })?;
         if A::THEN.is_some() && !self.has_type(&ThunkId::of::<A::Then>(), TypeId::of::<A::Then>()) {
             extended.register::<A::Then>()?;
+        }
+        if A::THEN.is_some() {
+            // A client that called it could make up the action's result.
+            extended.make_internal(&ThunkId::of::<A::Then>());
         }
         let reads = |arguments: &Value| decode_strictly::<A>(arguments).is_ok();
         extended.actions.insert(A::NAME, reads);

@@ -2,7 +2,7 @@
 //!
 //! This is the only module that calls bincode's functions, so that a codec of the same format can
 //! replace it. [`encode`] and [`decode`] are for what Plimsoll itself sends and stores.
-//! [`encode_value`] and [`decode_value`] are for users' types, and need no bincode.
+//! [`encode_raw`] and [`decode_value`] are for users' types, and need no bincode.
 //!
 //! Decoding accepts any bytes: it may refuse them, but it never panics. A length inside the bytes
 //! cannot make it allocate more than a small multiple of the bytes that came ([`claim_bytes_max`]).
@@ -25,15 +25,16 @@ pub(crate) use value::carry::{Difference, carry};
 pub(crate) use value::counted::is_same_name;
 pub use value::datum::Datum;
 pub use value::dialect::{Dialect, Spoken, marked_as_first_format};
-pub(crate) use value::dialect::{inexactly, is_exact, is_revised, of_first_format, unrevised};
+pub(crate) use value::dialect::{follows, inexactly, is_exact, is_revised, of_first_format, under};
 pub use value::erased::AnyRow;
 pub(crate) use value::erased::{Samples, sample};
 pub(crate) use value::fit::{Fit, reads_variant_as_text};
 pub use value::label::split_names;
-pub(crate) use value::label::{has_other_label, labelled, unlabelled, with_names};
+pub(crate) use value::label::{has_other_label, is_named_as, labelled, unlabelled, with_names};
 pub(crate) use value::lent::{Lent, Reusable, Spares};
 pub(crate) use value::named::{Survey, Unknown};
 pub(crate) use value::new_row::{NewRow, check_size};
+pub use value::raw::encode_raw;
 pub(crate) use value::row::{decode_exactly, decode_row, draft_row, empty_row, encode_like, encode_row};
 pub(crate) use value::sample::Outline;
 pub use value::sample::outline_of;

@@ -26,6 +26,7 @@ pub(super) mod new_row;
 mod order;
 mod parsed;
 pub mod probe;
+pub(super) mod raw;
 mod read;
 pub(super) mod row;
 pub(super) mod sample;
@@ -60,10 +61,8 @@ const _: () = assert!(
     "one reader serves stored values, outputs and arguments"
 );
 
-/// Encodes a user's value. [`decode_value`] reads it back.
-///
-/// The `Serialize` of the value must write the same bytes on every replica. A `HashMap` and a
-/// `HashSet` are written in the order of their encoded keys, and every NaN has the same bits.
+/// Encodes a value by position: for arguments, and for Plimsoll's own types. [`decode_value`] reads
+/// it back.
 ///
 /// *Cost*: the function reads the encoding back once before it returns it, and drops the result.
 ///
@@ -81,7 +80,12 @@ pub fn encode_value<T: Serialize + DeserializeOwned>(value: &T) -> Result<Value,
 
 /// Does the same with another bound: that of arguments or of outputs.
 pub fn encode_value_within(value: &dyn AnyValue, limit: usize) -> Result<Value, EncodeError> {
-    let encoded = write_plain(&|writer| value.write(writer), limit)?;
+    checked_plain(value, write_plain(&|writer| value.write(writer), limit)?)
+}
+
+/// Returns the plain encoding of `value` if its type reads that back.
+#[inline]
+fn checked_plain(value: &dyn AnyValue, encoded: Value) -> Result<Value, EncodeError> {
     match read_plain(&encoded, value.type_name(), &mut |reader| value.check_plain(reader)) {
         Ok(()) => Ok(encoded),
         Err(error) => Err(EncodeError::Unreadable(Box::new(error))),
@@ -111,10 +115,10 @@ fn write_plain(write: &dyn Fn(&mut ValueWriter) -> Result<(), Fault>, limit: usi
     Ok(Value::new(writer.written.bytes()))
 }
 
-/// Decodes a user's value that [`encode_value`] encoded, or the row of a table.
+/// Decodes what `encode_value` has encoded, or the row of a table.
 ///
-/// The arguments of a job and the output of a thunk may carry the names of their fields. A struct
-/// then reads them by name, and a tuple in the order that they had in the build that wrote them.
+/// A struct reads the fields of a value by name. Unless the value is a row, a tuple reads them too,
+/// in the order that they had in the build that wrote them.
 ///
 /// *Cost*: in proportion to the number of bytes, whatever they say. Neither a list nor the room
 /// made for it is longer than the bytes allow.
@@ -133,11 +137,12 @@ pub fn decode_value<'a, T: Deserialize<'a>>(value: &'a Value) -> Result<T, Decod
     decode_strictly(value).or_else(|error| decode_by_position(value).ok_or(error))
 }
 
-/// Reads named arguments or outputs as a type that leaves names out. The names that it does have
+/// Reads named arguments, outputs or raw values as a type that leaves names out. Those that it has
 /// must match, so a renamed field or a moved variant is never taken for another.
 #[cold]
 fn decode_by_position<'a, T: Deserialize<'a>>(value: &'a Value) -> Option<T> {
-    let call = Annexed::of(value.as_bytes()).filter(|annexed| annexed.key_type.is_empty() && dialect::is_revised())?;
+    let is_no_row = |annexed: &Annexed<'_>| annexed.key_type.is_empty() || annexed.key_type == raw::ANY_KEY_TYPE;
+    let call = Annexed::of(value.as_bytes()).filter(|annexed| is_no_row(annexed) && dialect::is_revised())?;
     // A field that was left out would shift the others.
     let details = call.details().filter(|details| details.skipped.is_empty())?;
     let reader = || NamedReader::new(call, Some(details), Unknown::SkipNone).with_structs_as_tuples();

@@ -12,16 +12,19 @@ use bincode::error::{DecodeError, EncodeError};
 use super::header::{Encoding, Header};
 use super::legacy::{self, Wire};
 use super::placement::Placement;
-use super::rules::Rules;
 use super::submitted::{Form, Submitted};
 use super::trust::Trust;
 use crate::encoding::{Decode, Encode, decode_list, encode_list};
 use crate::id::TransactionId;
 use crate::key::Value;
+use crate::rules::Rules;
 use crate::transaction::{Content, Footprint, ThunkId, Transaction};
 
 /// No length begins with this byte, and the legacy encoding has the length of a name here.
 const TAG: u8 = 0xff;
+
+/// The rules of a record that names none.
+const USUAL_RULES: Rules = Rules::Level7;
 
 const READS: u8 = 1;
 const RANGES: u8 = 1 << 1;
@@ -65,7 +68,7 @@ impl Encode for Transaction {
         let flags = flag_if(READS, !reads.is_empty())
             | flag_if(RANGES, !ranges.is_empty())
             | flag_if(WRITES, !writes.is_empty())
-            | flag_if(RULES, *rules != Rules::Bare)
+            | flag_if(RULES, *rules != USUAL_RULES)
             | flag_if(BUILD, build.is_some())
             | flag_if(CONTENT, content.is_some())
             | flag_if(PLACEMENT, !placement.is_empty())
@@ -123,6 +126,7 @@ impl<Context> Decode<Context> for Transaction {
             footprint.writes = decode_list(decoder)?;
         }
         let mut header = Header {
+            rules: USUAL_RULES,
             encoding: Encoding::Tagged,
             ..Header::default()
         };

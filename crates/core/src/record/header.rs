@@ -1,10 +1,10 @@
 //! What nodes add to a call before it is logged, and the questions that need both.
 
 use super::placement::BoxedPlacement;
-use super::rules::Rules;
 use super::submitted::{Form, Submitted};
 use super::trust::Trust;
 use crate::id::TransactionId;
+use crate::rules::Rules;
 use crate::thunk::build::Build;
 use crate::thunk::restore::is_data;
 use crate::thunk::{Collect, Level, RunFailed, needs_stamp};
@@ -54,13 +54,23 @@ impl Encoding {
     }
 }
 
+impl Rules {
+    /// Those of the records that a cluster issues at `level`, which is at least the floor.
+    #[inline]
+    pub fn at(level: Level) -> Self {
+        // The legacy encoding cannot name later ones.
+        if level >= TAGGED { Self::Level7 } else { Self::Level6 }
+    }
+}
+
 impl Transaction {
-    /// A transaction that no node has [stamped](super::stamp) yet.
+    /// A transaction that no node has [stamped](super::stamp) yet. Its rules and its encoding are
+    /// those of the lowest level.
     #[inline]
     pub fn new(id: TransactionId, call: Submitted, footprint: Footprint) -> Self {
         let rules = match call.form() {
             Form::Bare | Form::Legacy(_) => Rules::Bare,
-            Form::Declared | Form::Open | Form::Conditional(_) => Rules::LATEST,
+            Form::Declared | Form::Open | Form::Conditional(_) => Rules::at(Level::FLOOR),
         };
         let header = Header {
             rules,

@@ -5,17 +5,16 @@ mod header;
 pub mod legacy;
 mod placement;
 mod route;
-mod rules;
 mod skip;
 mod stamp;
 mod submitted;
 mod terms;
 mod trust;
 
+pub use crate::rules::Rules;
 pub use header::{Encoding, Header};
 pub use placement::{BoxedPlacement, Placement};
 pub use route::Route;
-pub use rules::Rules;
 pub use skip::{Class, Skip, Voiding};
 pub use stamp::stamp;
 pub use submitted::{Form, Submitted};

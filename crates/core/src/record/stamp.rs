@@ -4,23 +4,27 @@
 //! coordinator settles the rules before the record is logged.
 
 use super::header::Encoding;
-use super::rules::Rules;
 use super::submitted::Submitted;
 use crate::codec::{decode_value, encode_value};
+use crate::rules::Rules;
 use crate::thunk::job::failures;
 use crate::thunk::{Delete, DeleteRange, DeleteRanges, Level, Operation, Operations, Refuse, Thunk, protected};
 use crate::transaction::{ThunkId, Transaction};
 
 /// Prepares a transaction for the log of a cluster at `level`.
 ///
-/// The rules of a bare call do not protect the catalog and the schedule. But such a call declares
-/// what it writes, so one that would write there is replaced by one that does what the latest rules
-/// demand.
+/// Up to level 6, the rules of a bare call do not protect the catalog and the schedule. But such a
+/// call declares what it writes, so one that would write there is replaced by one that does what
+/// the latest rules demand.
 pub fn stamp(transaction: &mut Transaction, level: Level) {
+    let rules = Rules::at(level);
     transaction.header.encoding = Encoding::at(level);
     if transaction.call.terms().is_some() || transaction.call.is_switch() {
-        transaction.header.rules = Rules::LATEST;
+        transaction.header.rules = rules;
         return;
+    }
+    if rules >= Rules::Level7 && transaction.call.is_bare() {
+        transaction.header.rules = rules;
     }
 
     let mut writes = transaction.footprint.writes.iter();

@@ -174,7 +174,7 @@ pub(super) fn ready_version(indexes: Option<&[IndexState]>, index: &str) -> Resu
     }
 }
 
-pub(super) fn is_registered(evaluation: &Evaluation<'_>, table: &str) -> bool {
+pub(crate) fn is_registered(evaluation: &Evaluation<'_>, table: &str) -> bool {
     evaluation.catalog(&TABLES.key(table)).is_some()
 }
 

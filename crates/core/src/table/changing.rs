@@ -38,13 +38,13 @@ pub(super) fn put(
     if is_legacy(evaluation, before.as_ref()) {
         write_as_before(table, evaluation, &row, before, (new.entries)())?;
         let plain = evaluation.encoded(&row, codec::encode_value_within(new.value, VALUE_BYTES_MAX))?;
-        return evaluation.put(&row, plain);
+        return evaluation.put_in_table(&row, plain);
     }
     let before = before.as_ref().map(Stored::of);
     let mut after = evaluation.encoded(&row, new.table.encode_over(new.value, before.as_ref()))?;
     let writer = table.writer(evaluation);
     if writer.has_no_entries(evaluation, before.as_ref()) {
-        return evaluation.put(&row, after.into_value());
+        return evaluation.put_in_table(&row, after.into_value());
     }
     let mut entries = match &writer.remembered {
         Some(remembered) => {
@@ -62,7 +62,7 @@ pub(super) fn delete(table: &dyn Changed, evaluation: &mut Evaluation<'_>, row: 
     let before = replaced(table, evaluation, &row)?;
     if is_legacy(evaluation, before.as_ref()) {
         write_as_before(table, evaluation, &row, before, IndexEntries::default())?;
-        return evaluation.delete(&row);
+        return evaluation.delete_in_table(&row);
     }
     let before = before.as_ref().map(Stored::of);
     let writer = table.writer(evaluation);

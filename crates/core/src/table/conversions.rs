@@ -19,9 +19,11 @@ impl Definition {
     /// Whether the catalog has this very definition, as far as it knows with the same earlier
     /// types.
     pub fn is_unchanged_in(&self, state: &TableState) -> bool {
-        let listed = Lineage::of(state).and_then(|lineage| lineage.conversions);
-        self.is_entered_as(state)
-            && (!codec::is_revised() || listed.is_none_or(|listed| listed == self.earlier_outlines))
+        let lineage = Lineage::of(state).unwrap_or_default();
+        let has_same_conversions = lineage.conversions.is_none_or(|listed| listed == self.earlier_outlines);
+        let keys = lineage.row_key.zip(self.row_key.as_ref());
+        let has_same_key = keys.is_none_or(|(stored, own)| stored.fields == own.fields);
+        self.is_entered_as(state) && (!codec::is_revised() || has_same_conversions) && has_same_key
     }
 
     /// Compares the conversions with those of the schema `before`, and enters them into the

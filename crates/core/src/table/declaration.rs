@@ -13,6 +13,7 @@ use super::writing::owner_of;
 use super::{KeyType, RowError, range_of};
 use crate::codec::{self, Annexed};
 use crate::key::{Key, Value};
+use crate::record::Rules;
 use crate::thunk::{Direction, Evaluation, catch};
 use crate::transaction::Abort;
 
@@ -232,6 +233,14 @@ impl Definition {
         if !is_new && !own.may_be(KeyType(&state.key_description)) {
             let (stored, own) = (state.key_type, own.to_string());
             return Err(RowError::KeyType { table, stored, own }.to_string());
+        }
+        if let Some(own) = &self.row_key {
+            if let Some(stored) = &lineage.row_key {
+                own.check_follows(stored, table)?;
+            }
+            if codec::follows(Rules::Level7) {
+                lineage.row_key = Some(own.clone());
+            }
         }
         let mut schema = codec::is_exact().then(|| before.clone().unwrap_or_default());
         let is_exchanged = codec::is_revised()

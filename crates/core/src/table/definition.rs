@@ -11,12 +11,14 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::audit::Rows;
 use super::entries::{Index, IndexEntries, Kind};
 use super::partition::Component;
+use super::row_key::RowKey;
 use super::schema::Types;
 use super::{Indexing, KeyType, Table, TableKey};
 use crate::codec::{self, Outline, Samples};
 use crate::key::{Key, Value};
 use crate::limits::THUNK_NAME_BYTES_MAX;
 use crate::maps::IntoMap;
+use crate::record::Rules;
 use crate::thunk::job::MAINTENANCE_PREFIX;
 use crate::thunk::schema::probe::{Probed, probed};
 use crate::thunk::{Evaluation, Registry, RegistryError, catch};
@@ -42,6 +44,8 @@ pub struct Definition {
     #[doc(hidden)]
     pub partition: Option<Component>,
     pub(super) types: Types,
+    /// Its thunks do not depend on this, because logs name those.
+    pub(super) row_key: Option<RowKey>,
     /// The outline of each earlier type. Its thunks do not depend on them, because logs name those.
     pub(super) earlier_outlines: Vec<u64>,
     /// Whether the rows' type may change without a change of its outline.
@@ -62,6 +66,7 @@ where
             type_names: std::any::type_name::<(K, V)>(),
             declared: table.declared,
             key_fields: table.key_fields,
+            row_key: RowKey::of(table.key_row_fields, table.row_fields),
             partition: table.partition,
             row_type: probed::<V>(),
             sample: codec::sample::<V>,
@@ -75,6 +80,7 @@ struct Typed {
     type_names: &'static str,
     declared: &'static [Index],
     key_fields: fn(&mut Vec<&'static str>),
+    row_key: Option<RowKey>,
     partition: Option<fn() -> Component>,
     row_type: Probed,
     sample: fn() -> Samples,
@@ -82,6 +88,8 @@ struct Typed {
 
 impl Definition {
     fn of(typed: &Typed, rows: Arc<dyn Rows>) -> Self {
+        // The ids of the table's thunks hash its samples, and logs name those ids.
+        let _rules = codec::under(Rules::Level6);
         let table = rows.erased();
         // The type's own code may not expect the values that it is given here.
         let (values, outline) = catch(typed.sample).unwrap_or((
@@ -125,6 +133,7 @@ impl Definition {
                 key_fields: fields(typed.key_fields),
                 index_keys: typed.declared.iter().map(keys).into_map(),
             },
+            row_key: typed.row_key.clone(),
             earlier_outlines: earlier().map(|older| older.row_type.outline()).collect(),
             is_opaque: outline.is_opaque,
             samples: samples(),

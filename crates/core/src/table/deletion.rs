@@ -116,7 +116,7 @@ impl Thunk for DeleteLater {
                 Err(_) if passed > 0 => break,
                 // A row with very many entries may need the whole cost limit.
                 Ok(keys) if passed > 0 && keys.len() > DELETION_BATCH_ROWS_MAX => break,
-                keys => keys?.iter().try_for_each(|key| evaluation.delete(key))?,
+                keys => keys?.iter().try_for_each(|key| evaluation.delete_in_table(key))?,
             }
             passed += 1;
             if evaluation.cost() >= DELETION_BATCH_COST {

@@ -27,6 +27,7 @@ pub struct Index {
     pub(crate) name: &'static str,
     pub(super) version: u32,
     pub(super) is_retired: bool,
+    pub(super) is_online: bool,
     pub(super) key_type: fn(&mut Vec<u8>),
     pub(super) key_fields: fn(&mut Vec<&'static str>),
     /// The names of the types of its keys and values.
@@ -47,6 +48,16 @@ impl Index {
     pub const fn retired(self) -> Self {
         Self {
             is_retired: true,
+            ..self
+        }
+    }
+
+    /// The same index, for whose first build no write waits. If it is unique, a duplicate of a row
+    /// that the build has not reached then commits, and the build fails.
+    #[must_use]
+    pub const fn online(self) -> Self {
+        Self {
+            is_online: true,
             ..self
         }
     }
@@ -270,11 +281,11 @@ impl IndexEntries {
             }
         }
         for (key, _) in before.iter().filter(|(key, _)| !self.has(key)) {
-            evaluation.delete(&Key::new(key))?;
+            evaluation.delete_in_table(&Key::new(key))?;
         }
         for (key, entry) in self.iter() {
             if before.get(key) != Some(entry) {
-                evaluation.put(&Key::new(key), Value::new(entry.plain()))?;
+                evaluation.put_in_table(&Key::new(key), Value::new(entry.plain()))?;
             }
         }
         Ok(())

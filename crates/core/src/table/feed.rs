@@ -41,6 +41,8 @@ impl<K, V> Feed<K, V> {
             declared: &[],
             key_type: table.key_type,
             key_fields: table.key_fields,
+            row_fields: table.row_fields,
+            key_row_fields: table.key_row_fields,
             partition: table.partition,
             version: table.version,
             older: table.older,

@@ -63,6 +63,8 @@ impl<K: TableKey, V> Table<K, V> {
             declared: self.declared,
             key_type: self.key_type,
             key_fields: self.key_fields,
+            row_fields: self.row_fields,
+            key_row_fields: self.key_row_fields,
             version: self.version,
             older: self.older,
             partition: self.partition,
@@ -79,14 +81,26 @@ impl<K, V> Table<K, V> {
             name: self.name,
             version,
             is_retired: false,
+            is_online: false,
             type_names: std::any::type_name::<(K, V)>,
             key_type: self.key_type,
             key_fields: self.key_fields,
         }
     }
+}
+
+#[doc(hidden)]
+impl<K, V> Table<K, V> {
+    /// The table of a derived row, of whose fields these make the key.
+    pub const fn keyed_by(self, key: &'static [&'static str], all: &'static [&'static str]) -> Self {
+        Self {
+            row_fields: all,
+            key_row_fields: key,
+            ..self
+        }
+    }
 
     /// The table of a derived row with these indexes.
-    #[doc(hidden)]
     pub const fn with_own_rule(self, rule: fn(&V, &mut IndexEntries), declared: &'static [Index]) -> Self {
         Self {
             own_rule: Some(rule),

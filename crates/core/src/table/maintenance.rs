@@ -60,10 +60,6 @@ impl Maintenance for Definition {
         [self.former_thunk(), self.thunk()]
     }
 
-    fn guards(&self, key: &Key) -> bool {
-        !self.declared.is_empty() && name_in(key.as_bytes()) == Some(self.name)
-    }
-
     /// A program submits it with a [`Declare`](super::declaration::Declare) or without arguments,
     /// and the next batch has `true`.
     fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
@@ -273,7 +269,11 @@ impl Definition {
             // It may belong to a row that the build could not write.
             None => !state.problems.is_empty(),
         };
-        if is_needed { Ok(()) } else { evaluation.delete(key) }
+        if is_needed {
+            Ok(())
+        } else {
+            evaluation.delete_in_table(key)
+        }
     }
 
     /// The text is stored, so it has no words of a decoder, which may differ among builds.

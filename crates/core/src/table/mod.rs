@@ -34,6 +34,7 @@ mod partition;
 pub(crate) mod recent;
 mod remembered;
 mod rewriting;
+mod row_key;
 mod row_type;
 pub mod rows;
 mod schema;
@@ -53,7 +54,7 @@ pub use number::Number;
 pub(crate) use partition::component;
 #[cfg(feature = "macros")]
 pub use plimsoll_macros::{Row, TableKey};
-pub use tuple::{ComponentOf, PrefixOf};
+pub use tuple::{ComponentOf, PrefixBounds, PrefixOf};
 
 use std::cell::Cell;
 use std::fmt;
@@ -130,6 +131,9 @@ pub struct Table<K, V, I = ()> {
     declared: &'static [Index],
     key_type: fn(&mut Vec<u8>),
     key_fields: fn(&mut Vec<&'static str>),
+    /// The fields of a derived row, and those of them that make its key.
+    row_fields: &'static [&'static str],
+    key_row_fields: &'static [&'static str],
     partition: Option<fn() -> partition::Component>,
     version: u32,
     older: Older<V>,
@@ -338,6 +342,8 @@ impl<K, V> Table<K, V> {
             declared: &[],
             key_type: K::describe,
             key_fields: K::name_fields,
+            row_fields: &[],
+            key_row_fields: &[],
             partition: None,
             version: 1,
             older: Older::NONE,
@@ -433,8 +439,9 @@ impl<K: TableKey, V, I> Table<K, V, I> {
 
     /// The rows whose first components lie within these bounds, whatever their other components
     /// are: `BY_DUE.between(..=(now,))` of a `Table<(Hlc, u64), _>`. Each bound is written as for
-    /// [`prefix`](Table::prefix), and a missing one is that end of the table.
-    pub fn between<P: PrefixOf<K> + Clone>(&self, bounds: impl RangeBounds<P>) -> KeyRange {
+    /// [`prefix`](Table::prefix). With one component a bound may be missing, and is then that end
+    /// of the table.
+    pub fn between<P: PrefixOf<K> + Clone>(&self, bounds: impl PrefixBounds<P>) -> KeyRange {
         let end_of = |range: KeyRange| range.end().expect("the name of a table has a successor").clone();
         let start = match bounds.start_bound().map(|start| self.prefix(start.clone())) {
             Bound::Included(rows) => rows.start().clone(),

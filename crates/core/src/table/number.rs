@@ -86,6 +86,6 @@ impl<K: TableKey> Table<K, Number> {
         operator: Operator,
         operand: i64,
     ) -> Result<(), Abort> {
-        evaluation.merge(&self.key(key), operator, &Operator::of_number(operand))
+        evaluation.merge_in_table(&self.key(key), operator, &Operator::of_number(operand))
     }
 }

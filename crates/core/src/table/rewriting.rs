@@ -9,6 +9,7 @@ use super::choice::{Chosen, Earlier, ReadAs, RowTypes};
 use super::writing::Stored;
 use crate::codec::{self, Annexed, AnyRow, DecodeError, Difference, EncodeError, NewRow, Survey, Unknown, is_same_row};
 use crate::key::Value;
+use crate::record::Rules;
 use crate::thunk::catch;
 
 /// Makes values of a table's type.
@@ -173,7 +174,7 @@ impl<'t> AnyTable<'t> {
 }
 
 fn at_level_4<T>(read: impl FnOnce() -> T) -> T {
-    let _unrevised = codec::unrevised();
+    let _rules = codec::under(Rules::Level4);
     read()
 }
 

@@ -5,9 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeStruct;
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::catalog::{MigrationState, TableState, indexes_of, state_of};
+use super::row_key::RowKey;
 use crate::codec;
 use crate::key::Value;
 use crate::thunk::Evaluation;
@@ -70,7 +72,7 @@ impl Schema {
 }
 
 /// What the catalog knows from level 5 on. It is stored only if it says anything.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub(super) struct Lineage {
     /// The outline of each earlier type; `None` without any, or if level 4 has declared them.
@@ -80,6 +82,23 @@ pub(super) struct Lineage {
     pub(super) has_present_type: bool,
     /// The indexes that were ready once, and have been dropped or are built again.
     pub(super) lapsed_indexes: BTreeSet<String>,
+    /// `None` unless a derived row has declared the table at level 7 or later.
+    pub(super) row_key: Option<RowKey>,
+}
+
+/// Records of earlier levels must write the bytes that they did, and a row names even the fields
+/// that `skip_serializing_if` leaves out.
+impl Serialize for Lineage {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut fields = serializer.serialize_struct("Lineage", 3 + usize::from(self.row_key.is_some()))?;
+        fields.serialize_field("conversions", &self.conversions)?;
+        fields.serialize_field("has_present_type", &self.has_present_type)?;
+        fields.serialize_field("lapsed_indexes", &self.lapsed_indexes)?;
+        if self.row_key.is_some() {
+            fields.serialize_field("row_key", &self.row_key)?;
+        }
+        fields.end()
+    }
 }
 
 impl Lineage {
@@ -90,16 +109,21 @@ impl Lineage {
     }
 }
 
-/// Whether an index that was ready before still lacks the entries of some rows.
-pub(super) fn is_being_refilled(evaluation: &Evaluation<'_>, table: &'static str, index: &str) -> bool {
+/// Whether a write that needs this unique index waits, because a build has yet to give it the
+/// entries of some rows. It always waits for an index that was ready before.
+pub(super) fn is_being_filled(
+    evaluation: &Evaluation<'_>,
+    table: &'static str,
+    index: &str,
+    awaits_first_build: bool,
+) -> bool {
     if indexes_of(evaluation, table).is_none_or(|all| all.iter().all(|one| one.is_ready || one.name != index)) {
         return false;
     }
-    let filling = state_of(evaluation, table).filter(|state| state.building.is_some() && !state.is_cleaning);
-    filling
-        .as_ref()
-        .and_then(Lineage::of)
-        .is_some_and(|lineage| lineage.lapsed_indexes.contains(index))
+    let Some(state) = state_of(evaluation, table).filter(|state| state.building.is_some() && !state.is_cleaning) else {
+        return false;
+    };
+    awaits_first_build || Lineage::of(&state).is_some_and(|lineage| lineage.lapsed_indexes.contains(index))
 }
 
 /// What the catalog knows of the rows that are checked.

@@ -1,5 +1,7 @@
 //! Tuples as keys, and their leading components as prefixes.
 
+use std::ops::{Bound, Range, RangeBounds, RangeFrom, RangeInclusive, RangeTo, RangeToInclusive};
+
 use super::{KeyError, TableKey};
 
 /// The leading components of a tuple key, which [`Table::prefix`](super::Table::prefix) takes. For
@@ -17,6 +19,31 @@ pub trait PrefixOf<K> {
     /// Appends the encoding of the components to `out`.
     fn encode_prefix(self, out: &mut Vec<u8>);
 }
+
+/// Bounds on the leading components of a key, which [`Table::between`](super::Table::between)
+/// takes.
+///
+/// A range of several components needs both ends. `("ann", day)..` could mean Ann's rows since that
+/// day or those of all later users too, and either is wrong for some table:
+///
+/// ```compile_fail,E0277
+/// # use plimsoll_core::table::Table;
+/// const ORDERS: Table<(String, u32, u64), u64> = Table::new("orders");
+/// ORDERS.between(("ann", 20_001)..);
+/// ```
+#[diagnostic::on_unimplemented(
+    message = "a range of several components needs both ends",
+    note = "name the leading components twice, as in `(\"ann\", day)..=(\"ann\", u32::MAX)`",
+    note = "for the rest of the table, write `(Bound::Included((\"ann\", day)), Bound::Unbounded)`"
+)]
+pub trait PrefixBounds<P>: RangeBounds<P> {}
+
+impl<P> PrefixBounds<P> for Range<P> {}
+impl<P> PrefixBounds<P> for RangeInclusive<P> {}
+impl<P> PrefixBounds<P> for (Bound<P>, Bound<P>) {}
+impl<A> PrefixBounds<(A,)> for RangeFrom<(A,)> {}
+impl<A> PrefixBounds<(A,)> for RangeTo<(A,)> {}
+impl<A> PrefixBounds<(A,)> for RangeToInclusive<(A,)> {}
 
 /// One of these components: a key of type `K` in the form in which functions take it. Of a text
 /// this may also be a `&String`.

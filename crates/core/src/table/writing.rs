@@ -14,6 +14,7 @@ use super::schema;
 
 use crate::codec::{self, Annexed, NewRow, without_annex};
 use crate::key::{Key, Value};
+use crate::record::Rules;
 use crate::thunk::Evaluation;
 use crate::time::Hlc;
 use crate::transaction::Abort;
@@ -56,11 +57,11 @@ pub(super) fn link(
     if !writes.is_empty() {
         links.extend(writes.iter().map(|(key, _)| key.clone()));
         links.sort_unstable();
-        evaluation.put(row, annexed.with(annexed.expiry, &links))?;
+        evaluation.put_in_table(row, annexed.with(annexed.expiry, &links))?;
     }
     writes
         .into_iter()
-        .try_for_each(|(key, value)| evaluation.put(&key, value))
+        .try_for_each(|(key, value)| evaluation.put_in_table(&key, value))
         .map(|()| true)
 }
 
@@ -203,12 +204,12 @@ impl Writer<'_> {
         }
         match value.map(|value| value.linked(expiry, entries.iter().map(|(key, _)| key))) {
             Some(value) if is_repair && stored.is_some_and(|stored| *stored.value == value) => {}
-            Some(value) => evaluation.put(row, value)?,
-            None => evaluation.delete(row)?,
+            Some(value) => evaluation.put_in_table(row, value)?,
+            None => evaluation.delete_in_table(row)?,
         }
         changes.iter_mut().try_for_each(|(key, value)| match value.take() {
-            Some(value) => evaluation.put(key, value),
-            None => evaluation.delete(key),
+            Some(value) => evaluation.put_in_table(key, value),
+            None => evaluation.delete_in_table(key),
         })
     }
 
@@ -224,7 +225,7 @@ impl Writer<'_> {
         }
     }
 
-    /// Makes the call wait if it claims a new key in a unique index that is built again. The
+    /// Makes the call wait if it claims a new key in a unique index that is being built. The
     /// program relies on that index, and a row that the build has not reached may hold the key.
     #[inline(never)]
     fn await_unique(
@@ -240,9 +241,11 @@ impl Writer<'_> {
             let mut tables = others
                 .map(|(_, table)| *table)
                 .chain((!are_ready).then_some(self.table));
+            let is_online = |index: &Index| index.is_online && entry.is_in(index.name);
+            let awaits_first_build = codec::follows(Rules::Level7) && !self.declared.iter().any(is_online);
             entry.kind == Kind::Unique
                 && !before.by_rule.has(key)
-                && tables.any(|table| schema::is_being_refilled(evaluation, table, entry.index))
+                && tables.any(|table| schema::is_being_filled(evaluation, table, entry.index, awaits_first_build))
         });
         let Some((_, entry)) = awaited else { return Ok(()) };
         // A thunk may take any error of a write to mean that the key is taken.

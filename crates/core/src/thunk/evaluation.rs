@@ -5,6 +5,7 @@
 
 mod checks;
 mod lineage;
+mod raw;
 
 use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
@@ -14,6 +15,7 @@ use rand::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use uuid::Uuid;
 
+use self::raw::Writer;
 use super::access::{Access, Touch};
 use super::cost::Metered;
 use super::invocation::Invocation;
@@ -70,6 +72,8 @@ pub struct Evaluation<'a> {
     pub(crate) shared_indexes: Option<SharedIndexes>,
     /// The last table that was found to have no indexes in the catalog.
     pub(crate) unindexed: Cell<&'static str>,
+    /// The last key of a table that a raw write was found to be allowed, with that writer.
+    raw_allowed: Option<(Writer, Key)>,
     pub(crate) recent: RefCell<Recent>,
     /// The last stored values that were read. A write looks at the row that it replaces, which is
     /// mostly one of these.
@@ -103,6 +107,7 @@ impl<'a> Evaluation<'a> {
             tables: None,
             shared_indexes: None,
             unindexed: Cell::new(""),
+            raw_allowed: None,
             recent: RefCell::default(),
             last_read: [None, None],
             fault: None,
@@ -271,39 +276,63 @@ impl<'a> Evaluation<'a> {
     ///
     /// # Errors
     ///
-    /// The footprint does not declare `key` as written, or the value has more than
-    /// [`VALUE_BYTES_MAX`] bytes.
+    /// The footprint does not declare `key` as written, the value has more than
+    /// [`VALUE_BYTES_MAX`] bytes, or `key` belongs to an index or to a table that has one.
     pub fn put(&mut self, key: &Key, value: Value) -> Result<(), Abort> {
+        self.put_by(Writer::Raw, key, value)
+    }
+
+    /// The same for a table's own code, which keeps the indexes.
+    pub(crate) fn put_in_table(&mut self, key: &Key, value: Value) -> Result<(), Abort> {
+        self.put_by(Writer::Table, key, value)
+    }
+
+    #[inline]
+    fn put_by(&mut self, writer: Writer, key: &Key, value: Value) -> Result<(), Abort> {
         let bytes = value.as_bytes().len();
         if bytes > VALUE_BYTES_MAX {
             return Err(self.too_large(key, bytes));
         }
-        self.write(key, Some(value))
+        self.write(writer, key, Some(value))
     }
 
     /// Removes `key`.
     ///
     /// # Errors
     ///
-    /// The footprint does not declare `key` as written.
+    /// The footprint does not declare `key` as written, or `key` belongs to an index or to a table
+    /// that has one.
     pub fn delete(&mut self, key: &Key) -> Result<(), Abort> {
-        self.write(key, None)
+        self.write(Writer::Raw, key, None)
+    }
+
+    /// The same for a table's own code, which keeps the indexes.
+    pub(crate) fn delete_in_table(&mut self, key: &Key) -> Result<(), Abort> {
+        self.write(Writer::Table, key, None)
     }
 
     /// Combines `operand` with the value at `key`, and writes the result.
     ///
     /// # Errors
     ///
-    /// The footprint does not declare `key` as written, or the result has more than
-    /// [`VALUE_BYTES_MAX`] bytes. Or the stored value or the operand is not of the operator's type,
-    /// or a sum overflows.
+    /// The same as for [`put`](Evaluation::put). Or the stored value or the operand is not of the
+    /// operator's type, or a sum overflows.
     pub fn merge(&mut self, key: &Key, operator: Operator, operand: &Value) -> Result<(), Abort> {
+        self.merge_by(Writer::Raw, key, operator, operand)
+    }
+
+    /// The same for a table of numbers, which has no indexes.
+    pub(crate) fn merge_in_table(&mut self, key: &Key, operator: Operator, operand: &Value) -> Result<(), Abort> {
+        self.merge_by(Writer::Table, key, operator, operand)
+    }
+
+    fn merge_by(&mut self, writer: Writer, key: &Key, operator: Operator, operand: &Value) -> Result<(), Abort> {
         self.check(Touch::Writes(key))?;
         let stored = self.get(key)?;
         let both = operand.as_bytes().len() + stored.as_ref().map_or(0, |stored| stored.as_bytes().len());
         self.charge(operator.cost_per_byte() * both)?;
         match operator.apply(stored.as_ref(), operand) {
-            Ok(merged) => self.put(key, merged),
+            Ok(merged) => self.put_by(writer, key, merged),
             Err(OperatorError::TooLarge { bytes }) => Err(self.too_large(key, bytes)),
             Err(error) => Err(Abort::Malformed(format!(
                 "{operator} at {key} by thunk {}: {error}",
@@ -324,19 +353,19 @@ impl<'a> Evaluation<'a> {
             .map_err(|error| other_type(key, &error))
     }
 
-    /// Encodes `value` and writes it to `key`.
+    /// Encodes `value` with the names of its fields and variants, and writes it to `key`.
     ///
     /// # Errors
     ///
-    /// The same as for [`put`](Evaluation::put), or [`Abort::Malformed`] if the value could not be
-    /// read back, see [`encode_value`](codec::encode_value).
+    /// The same as for [`put`](Evaluation::put), or [`Abort::Malformed`] if `key` belongs to a
+    /// registered table or the value could not be read back.
     pub fn put_as<T: serde::Serialize + serde::de::DeserializeOwned>(
         &mut self,
         key: &Key,
         value: &T,
     ) -> Result<(), Abort> {
-        self.encoded(key, codec::encode_value(value))
-            .and_then(|value| self.put(key, value))
+        let value = self.encoded(key, codec::encode_raw(value))?;
+        self.put_by(Writer::Encoding, key, value)
     }
 
     /// The encoding of the value for `key`, or the abort for the lack of one.
@@ -569,11 +598,14 @@ impl<'a> Evaluation<'a> {
         self.view.get(key).map_err(|abort| self.fail(abort))
     }
 
-    fn write(&mut self, key: &Key, value: Option<Value>) -> Result<(), Abort> {
+    fn write(&mut self, writer: Writer, key: &Key, value: Option<Value>) -> Result<(), Abort> {
         self.check(Touch::Writes(key))?;
         let deletes_failure = || value.is_none() && self.rules >= Rules::Level5 && super::job::failures().contains(key);
         if protected::is_protected(key) && self.rules >= Rules::Level4 && !self.is_privileged && !deletes_failure() {
             return Err(self.fail(Abort::Refused(protected::protection(&self.thunk, key))));
+        }
+        if writer != Writer::Table {
+            self.check_raw_write(writer, key)?;
         }
         self.write_unchecked(key, value)
     }
@@ -593,6 +625,7 @@ impl<'a> Evaluation<'a> {
         self.charge(ACCESS_COST + key.as_bytes().len() + bytes)?;
         if key.as_bytes().starts_with(INDEXES_PREFIX) {
             self.recent.get_mut().forget_indexes();
+            self.raw_allowed = None;
         }
         let before = self.writes.insert(key.clone(), value);
         if self.calls > 0 {

@@ -22,7 +22,7 @@ pub(super) struct Live<'a> {
 pub(super) fn is_hidden(rules: Rules, key: &Key, value: &Value, now: Hlc) -> bool {
     match rules {
         Rules::Level3 => has_expired(value, now),
-        Rules::Bare | Rules::Level4 | Rules::Level5 | Rules::Level6 => is_expired_row(key, value, now),
+        _ => is_expired_row(key, value, now),
     }
 }
 
@@ -81,6 +81,10 @@ impl View for Live<'_> {
 
     fn is_all_in(&self, group: GroupId, range: &KeyRange) -> bool {
         self.stored.is_all_in(group, range)
+    }
+
+    fn scan_catalog(&self, range: &KeyRange) -> Vec<(Key, Versioned)> {
+        self.stored.scan_catalog(range)
     }
 
     fn catalog(&self, key: &Key) -> Option<Value> {

@@ -398,7 +398,7 @@ impl Registry {
         }
         let rules = invocation.rules;
         // The program's footprint function may run too, before the thunk.
-        let _unrevised = (rules < Rules::Level5).then(codec::unrevised);
+        let _rules = (rules < Rules::LATEST).then(|| codec::under(rules));
         let view = &Live {
             stored,
             now: invocation.now.hlc,
@@ -629,7 +629,7 @@ impl Registry {
     }
 
     pub fn types_of(&self, id: &ThunkId) -> Option<Types> {
-        self.any_code(id).ok()?.types()
+        self.any_code(id).ok().filter(|code| !code.is_internal)?.types()
     }
 }
 
@@ -677,7 +677,7 @@ fn run_once(
 ) -> (Effects, Footprint) {
     let _dialect = (invocation.rules == Rules::Bare).then(|| Dialect::AnyNan.enter());
     let _inexact = (invocation.rules < Rules::Level4).then(codec::inexactly);
-    let _unrevised = (invocation.rules < Rules::Level5).then(codec::unrevised);
+    let _rules = (invocation.rules < Rules::LATEST).then(|| codec::under(invocation.rules));
     let mut evaluation = Evaluation::of(invocation, access, Metered::new(view, invocation.cost));
     let evaluate = || {
         if let (Some(run), None) = (invocation.run, invocation.next_batch) {

@@ -15,6 +15,7 @@ use super::{Evaluation, Thunk};
 use crate::codec::{self, EncodeError};
 use crate::key::{Key, Value};
 use crate::limits::JOB_ARGUMENTS_BYTES_MAX;
+use crate::record::Rules;
 use crate::time::Hlc;
 use crate::transaction::{Abort, ThunkId};
 
@@ -54,15 +55,16 @@ impl Evaluation<'_> {
     }
 
     /// Like [`schedule_every`](Evaluation::schedule_every), at `first` and at whole periods after
-    /// it. Those of these times that have passed are left out, so any past 03:00 with a period of a
-    /// day means every day at 03:00.
+    /// it. Those of these times that have passed are left out, so 03:00 of any day since 2024 with
+    /// a period of a day means every day at 03:00.
     ///
     /// A job of this `name` and period keeps its next time if that is one of these and has come, so
     /// a call at every start loses no run that is overdue.
     ///
     /// # Errors
     ///
-    /// The same as for [`schedule_every`](Evaluation::schedule_every).
+    /// The same as for [`schedule_every`](Evaluation::schedule_every), or `first` is
+    /// [`Hlc::ZERO`], which stands for every time before 2024.
     pub fn schedule_every_from<T: Thunk>(
         &mut self,
         name: &str,
@@ -70,6 +72,12 @@ impl Evaluation<'_> {
         period: Duration,
         thunk: &T,
     ) -> Result<JobId, Abort> {
+        if first == Hlc::ZERO && codec::follows(Rules::Level7) {
+            return Err(Abort::Malformed(format!(
+                "the job {name:?} begins no later than 1 January 2024 at 00:00 UTC, where timestamps begin, so its \
+                 time of day is lost; give a later time"
+            )));
+        }
         self.schedule_recurring(name, Some(first), period, thunk)
     }
 
@@ -235,7 +243,8 @@ impl Evaluation<'_> {
     }
 
     pub(super) fn put_own<T: Serialize + DeserializeOwned>(&mut self, key: &Key, value: &T) -> Result<(), Abort> {
-        self.with_privilege(true, |this| this.put_as(key, value))
+        let value = self.encoded(key, codec::encode_value(value))?;
+        self.write_own(key, Some(value))
     }
 
     fn replace_job(&mut self, id: JobId, job: &Job, next: Option<Job>) -> Result<(), Abort> {

@@ -66,6 +66,11 @@ pub trait View {
         self.get(key).map(|found| found.value)
     }
 
+    /// The rows of the catalog in this range.
+    fn scan_catalog(&self, range: &KeyRange) -> Vec<(Key, Versioned)> {
+        self.scan(range, Portion::of_entries(usize::MAX), Direction::Forward)
+    }
+
     /// The same snapshot with the values that have expired, if this one hides them.
     fn with_expired(&self) -> Option<&dyn View> {
         None

@@ -57,14 +57,6 @@ pub enum NotSubmitted {
         /// Its first bytes.
         begins: Key,
     },
-    /// A built-in thunk would write to a table without maintaining its indexes.
-    #[error("thunk {thunk} would bypass the indexes of table {table}; write its rows in a thunk of your own")]
-    BypassesIndexes {
-        /// The thunk.
-        thunk: ThunkId,
-        /// The table.
-        table: &'static str,
-    },
     /// The record is too large.
     #[error("the record of thunk {thunk} has {bytes} bytes, more than {RECORD_BYTES_MAX}: split the transaction")]
     RecordTooLarge {

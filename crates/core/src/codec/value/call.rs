@@ -6,7 +6,7 @@ use serde::de::{DeserializeOwned, DeserializeSeed, MapAccess};
 
 use super::annex::Annexed;
 use super::description::Tag;
-use super::dialect::Dialect;
+use super::dialect::{Dialect, under};
 use super::erased::{AnyRow, AnyValue, Target, filled};
 use super::fault::Fault;
 use super::named::{Unknown, flat_hash};
@@ -21,6 +21,7 @@ use super::write::ValueWriter;
 use super::{VALUE_ENCODING_BYTES_MAX, encode_value_within, read_bytes, read_strictly};
 use crate::codec::{DecodeError, EncodeError};
 use crate::key::Value;
+use crate::rules::Rules;
 
 /// The value with the names of its fields and variants; `None` if it cannot be read by them.
 pub fn by_name(value: &dyn AnyRow) -> Option<Value> {
@@ -179,6 +180,7 @@ impl<'de> MapAccess<'de> for Fields<'_, 'de> {
 
 /// A hash that stays when fields are moved, widened, or added with an empty default. It is stored.
 pub(crate) fn hash_by_name<T: Serialize>(value: &T) -> Option<u64> {
+    let _rules = under(Rules::Level6);
     let flat = takes_shortcuts().then(|| flat_hash::of(value)).flatten();
     flat.or_else(|| hash_of_draft(&|writer| value.serialize(writer)))
 }

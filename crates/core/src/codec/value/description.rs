@@ -59,7 +59,7 @@ pub(super) struct Description {
     pub(super) is_compact: bool,
     /// The fields that were left out.
     pub(super) skipped: Vec<&'static str>,
-    /// The fewest entries of a map of unknown type whose keys did not come in [`key_order`].
+    /// The fewest entries of a collection of unknown type whose keys did not come in [`key_order`].
     pub(super) unsorted: Option<usize>,
 }
 
@@ -155,13 +155,23 @@ impl Description {
         }
     }
 
-    /// Notes the key of a map of unknown type, which is the end of `plain` from `start` on.
+    /// Notes a key of a collection of unknown type, which is the end of `plain` from `start` on.
     pub(super) fn end_key(&mut self, plain: &[u8], start: usize) {
         if let Some(map @ Container { entries: None, .. }) = self.open.last_mut() {
             let before = std::mem::replace(&mut map.last_key, start..plain.len());
             map.is_unsorted |= plain.get(before).map(key_order) > plain.get(start..).map(key_order);
             map.keys += 1;
         }
+    }
+
+    /// Notes where the last key of the present map lies, and returns where the one before does.
+    pub(super) fn replace_last_key(&mut self, key: Range<usize>) -> Range<usize> {
+        let map = self.open.last_mut().expect("a key is in a map");
+        std::mem::replace(&mut map.last_key, key)
+    }
+
+    pub(super) fn is_in_open_map(&self) -> bool {
+        self.open.last().is_some_and(|map| map.entries.is_some())
     }
 
     pub(super) fn end_element(&mut self) {

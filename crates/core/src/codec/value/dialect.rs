@@ -7,6 +7,7 @@
 use std::cell::Cell;
 
 use crate::key::Value;
+use crate::rules::Rules;
 
 /// How values are encoded. Each dialect has the peculiarities of those before it too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,16 +23,22 @@ pub enum Dialect {
 thread_local! {
     static SPOKEN: Cell<Dialect> = const { Cell::new(Dialect::Current) };
     static IS_EXACT: Cell<bool> = const { Cell::new(true) };
-    static IS_REVISED: Cell<bool> = const { Cell::new(true) };
+    static RULES: Cell<Rules> = const { Cell::new(Rules::LATEST) };
 }
 
-/// Restores the thread's earlier rules for tables when it is dropped.
-pub(crate) struct Unrevised(bool);
+/// Restores the thread's earlier rules when it is dropped.
+pub(crate) struct Under(Rules);
 
-/// Makes this thread do without the [revised](is_revised) rules, as level 4 does.
+/// Makes this thread follow `rules`, unless it follows older ones already.
 #[must_use]
-pub(crate) fn unrevised() -> Unrevised {
-    Unrevised(IS_REVISED.replace(false))
+pub(crate) fn under(rules: Rules) -> Under {
+    Under(RULES.replace(rules.min(RULES.get())))
+}
+
+/// Whether this thread follows `rules` or later ones. Outside an evaluation it follows the latest.
+#[inline]
+pub(crate) fn follows(rules: Rules) -> bool {
+    RULES.get() >= rules
 }
 
 /// Whether the rules of level 5 apply: a row can say that it needs no conversion, the catalog knows
@@ -39,12 +46,12 @@ pub(crate) fn unrevised() -> Unrevised {
 /// Named arguments and outputs can also be decoded by position.
 #[inline]
 pub(crate) fn is_revised() -> bool {
-    IS_REVISED.get()
+    follows(Rules::Level5)
 }
 
-impl Drop for Unrevised {
+impl Drop for Under {
     fn drop(&mut self) {
-        IS_REVISED.set(self.0);
+        RULES.set(self.0);
     }
 }
 

@@ -9,6 +9,8 @@ use serde::de::value::Error;
 use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::parsed::Parsed;
+use super::tree::Tree;
 use crate::key::Value;
 
 /// Stands between a value and its label. It is long enough not to end a value by chance.
@@ -21,7 +23,7 @@ type Label = [u8; 4];
 
 /// `encoded`, which is the encoding of a `T`, with the label of `T`.
 pub(crate) fn labelled<T: DeserializeOwned>(encoded: &Value) -> Value {
-    with_label(encoded, label_of::<T>(encoded.as_bytes()))
+    with_label(encoded, label_of::<T>(Variant::FirstOf(encoded.as_bytes())))
 }
 
 pub(super) fn with_label(encoded: &Value, label: Label) -> Value {
@@ -35,7 +37,15 @@ pub(crate) fn unlabelled(value: &Value) -> Option<&[u8]> {
 
 /// Whether the value has the label of a type other than `T`.
 pub(crate) fn has_other_label<T: DeserializeOwned>(value: &Value) -> bool {
-    split(value).is_some_and(|(bytes, label)| label != label_of::<T>(bytes))
+    split(value).is_some_and(|(bytes, label)| label != label_of::<T>(Variant::FirstOf(bytes)))
+}
+
+/// Whether a labelled value with this copy by name is a `T`, whose variants may have moved since.
+pub(crate) fn is_named_as<T: DeserializeOwned>(value: &Value, named: &Value) -> bool {
+    let Some(Tree::Variant(name, ..)) = Parsed::of(named).map(|parsed| parsed.tree) else {
+        return !has_other_label::<T>(value);
+    };
+    split(value).is_some_and(|(_, label)| label == label_of::<T>(Variant::Named(name)))
 }
 
 /// A labelled value together with its copy by name, for readers that do not have its type.
@@ -57,11 +67,19 @@ pub(super) fn split(value: &Value) -> Option<(&[u8], Label)> {
     Some((rest.strip_suffix(&MARKER)?, *label))
 }
 
-fn label_of<T: DeserializeOwned>(encoded: &[u8]) -> Label {
+/// Which variant a value is, if its type is an enum.
+#[derive(Clone, Copy)]
+enum Variant<'a> {
+    /// The one whose position is the first byte of this encoding.
+    FirstOf(&'a [u8]),
+    Named(&'a str),
+}
+
+fn label_of<T: DeserializeOwned>(variant: Variant<'_>) -> Label {
     let mut names = Vec::new();
     // The probe gives no value, so this always fails.
     let _ = T::deserialize(Probe {
-        encoded,
+        variant,
         names: &mut names,
     });
     let hash = names
@@ -72,7 +90,7 @@ fn label_of<T: DeserializeOwned>(encoded: &[u8]) -> Label {
 
 /// Notes the names with which a type asks to be read.
 struct Probe<'a> {
-    encoded: &'a [u8],
+    variant: Variant<'a>,
     names: &'a mut Vec<&'static str>,
 }
 
@@ -116,7 +134,10 @@ impl<'de> Deserializer<'de> for Probe<'_> {
 
     /// Only the variant of the value counts, so that an enum may gain variants at its end.
     fn deserialize_enum<V: Visitor<'de>>(self, name: &'static str, variants: Names, _: V) -> Result<V::Value, Error> {
-        let variant = self.encoded.first().and_then(|index| variants.get(usize::from(*index)));
+        let variant = match self.variant {
+            Variant::FirstOf(encoded) => encoded.first().and_then(|index| variants.get(usize::from(*index))),
+            Variant::Named(name) => variants.iter().find(|variant| **variant == name),
+        };
         self.note(name, variant.copied().as_slice())
     }
 

@@ -3,8 +3,11 @@
 //! Serde does not say whether a collection has an order, but it hands the collection itself to the
 //! writer. So the writer knows these two by the names of their types.
 
-/// Hashers without a random key. Their collections have the same order in every process, and keep
-/// it.
+use super::dialect::follows;
+use crate::rules::Rules;
+
+/// Hashers without a random key. Up to level 6 their collections keep their own order, although
+/// that depends on the order of insertion.
 const FIXED_HASHERS: [&str; 4] = [
     "BuildHasherDefault<",
     "FxBuildHasher",
@@ -12,19 +15,37 @@ const FIXED_HASHERS: [&str; 4] = [
     "Xxh3DefaultBuilder",
 ];
 
-/// Whether the order in a collection of this type differs from process to process.
-#[inline]
-pub(super) fn is_random<T>() -> bool {
-    let name = std::any::type_name::<T>();
-    !name.starts_with("&alloc::") && !name.starts_with("&[") && is_random_by_name(name)
+/// What the type of a collection says about the order of its elements.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Order {
+    /// It is part of the value.
+    Own,
+    /// Equal collections may have different ones.
+    Hashed,
+    /// Nothing, because serde has buffered the elements, as it does in a flattened enum.
+    Unknown,
 }
 
-fn is_random_by_name(name: &str) -> bool {
+impl Order {
+    #[inline]
+    pub(super) fn of<T>() -> Self {
+        let name = std::any::type_name::<T>();
+        if name.ends_with("::ser::content::Content>") && follows(Rules::Level7) {
+            Self::Unknown
+        } else if !name.starts_with("&alloc::") && !name.starts_with("&[") && is_hashed(name) {
+            Self::Hashed
+        } else {
+            Self::Own
+        }
+    }
+}
+
+fn is_hashed(name: &str) -> bool {
     let Some((path, parameters)) = name.split_once('<') else {
         return false;
     };
-    let is_hashed = path.ends_with("::HashMap") || path.ends_with("::HashSet");
-    is_hashed && !is_fixed(last_parameter(parameters))
+    let is_hash_table = path.ends_with("::HashMap") || path.ends_with("::HashSet");
+    is_hash_table && (follows(Rules::Level7) || !is_fixed(last_parameter(parameters)))
 }
 
 fn is_fixed(hasher: &str) -> bool {

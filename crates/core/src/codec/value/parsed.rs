@@ -1,14 +1,15 @@
 //! Rows on their way into and out of their stored form.
 
 use super::super::EncodeError;
+use super::VALUE_ENCODING_BYTES_MAX;
 use super::annex::Annexed;
-
 use super::details::Details;
 use super::fault::Fault;
 use super::lent::Lent;
 use super::named::{NamedReader, Unknown};
 use super::tree::{Edit, Tree};
 use super::write::ValueWriter;
+use super::write::json::{HeldEntry, Sorter, Write};
 use crate::key::Value;
 
 /// A value that is written, and has no annex yet.
@@ -22,13 +23,44 @@ impl Draft {
         details: Option<Details<'_>>,
         write: &dyn Fn(&mut ValueWriter) -> Result<(), Fault>,
     ) -> Result<Self, EncodeError> {
+        Self::try_write(details, write).map_err(Fault::into_encode_error)
+    }
+
+    #[inline]
+    fn try_write(
+        details: Option<Details<'_>>,
+        write: &dyn Fn(&mut ValueWriter) -> Result<(), Fault>,
+    ) -> Result<Self, Fault> {
+        let draft = Self::in_one_pass(details, write)?;
+        if draft.writer.json.is_unsorted && draft.writer.written.len() <= VALUE_ENCODING_BYTES_MAX {
+            return Self::sorting_json(details, write);
+        }
+        Ok(draft)
+    }
+
+    #[cold]
+    fn sorting_json(
+        details: Option<Details<'_>>,
+        write: &dyn Fn(&mut ValueWriter) -> Result<(), Fault>,
+    ) -> Result<Self, Fault> {
+        Self::in_one_pass(details, &|writer| {
+            writer.json.sorter = Some(&ByTrees);
+            write(writer)
+        })
+    }
+
+    #[inline]
+    fn in_one_pass(
+        details: Option<Details<'_>>,
+        write: &dyn Fn(&mut ValueWriter) -> Result<(), Fault>,
+    ) -> Result<Self, Fault> {
         let mut lent = ValueWriter::lent(true);
         let writer = &mut *lent;
         if let Some(details) = details {
             (writer.is_textual, writer.description.is_compact) = (details.is_textual, details.is_compact);
         }
-        write(writer).map_err(Fault::into_encode_error)?;
-        writer.check_elements().map_err(Fault::into_encode_error)?;
+        write(writer)?;
+        writer.check_elements()?;
         if writer.written.len() > 0 {
             let shape = if writer.description.is_reordered {
                 Default::default()
@@ -52,6 +84,32 @@ impl Draft {
 
     fn to_value(&self, key_type: &[u8], details: Option<Details<'_>>) -> Value {
         self.annexed(key_type).assemble([], details)
+    }
+}
+
+/// Sorts the entries of JSON objects as trees.
+struct ByTrees;
+
+impl Sorter for ByTrees {
+    fn apart(&self, write: Write<'_>) -> Result<Value, Fault> {
+        Ok(Draft::try_write(None, write)?.to_value(&[], None))
+    }
+
+    fn write_sorted(&self, entries: &[HeldEntry], writer: &mut ValueWriter) -> Result<(), Fault> {
+        let trees = entries
+            .iter()
+            .map(|entry| Some((Parsed::of(&entry.key)?.tree, Parsed::of(&entry.value)?.tree)));
+        let Some(mut trees) = trees.collect::<Option<Vec<_>>>() else {
+            return Err(Fault::new("an entry of a JSON object cannot be read back"));
+        };
+        trees.sort_unstable();
+        for (key, value) in trees {
+            writer.mark_element();
+            key.write(writer, None)?;
+            value.write(writer, None)?;
+            writer.end_element();
+        }
+        Ok(())
     }
 }
 

@@ -160,10 +160,11 @@ pub(super) fn complete<'k>(
     NewRow::of(draft, key_type, is_opaque)
 }
 
-/// Sorts the maps whose order changes when the value is read and written `again`.
+/// Sorts the maps and sets whose order changes when the value is read and written `again`.
 ///
-/// A tagged enum hides the type of a map, and one that keeps the order of insertion must not be
-/// sorted. The more `entries` the smallest map has, the fewer trials tell the two kinds apart.
+/// A tagged or flattened enum hides the type of a collection, and one that keeps the order of
+/// insertion must not be sorted. The more `entries` the smallest has, the fewer trials tell the two
+/// kinds apart.
 fn in_one_order(
     draft: &Draft,
     details: Option<Details<'_>>,

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use serde::Serializer;
 
 use super::description::{Tag, key_order};
+use super::dialect::follows;
 use super::fault::Fault;
 use super::shape::Kind;
 use super::write::ValueWriter;
+use crate::rules::Rules;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Tree<'a> {
@@ -137,12 +139,13 @@ impl<'a> Tree<'a> {
         }
     }
 
-    /// Sorts each map that has another order in `other`, which is otherwise equal.
+    /// Sorts each map and set that has another order in `other`, which is otherwise equal.
     pub(super) fn sort_maps_unlike(&mut self, other: &Tree<'_>) {
         match (self, other) {
             (Self::Some(own), Tree::Some(other)) | (Self::Variant(_, _, own), Tree::Variant(_, _, other)) => {
                 own.sort_maps_unlike(other)
             }
+            (Self::List(_, own), Tree::List(_, other)) if follows(Rules::Level7) => sort_list_unlike(own, other),
             (Self::List(_, own), Tree::List(_, other)) => own
                 .iter_mut()
                 .zip(other)
@@ -160,9 +163,49 @@ impl<'a> Tree<'a> {
         }
     }
 
+    /// The same tree with all its lists and maps sorted, for comparisons that ignore their order.
+    fn unordered(&self) -> Self {
+        match self {
+            Self::Some(content) => Self::Some(Box::new(content.unordered())),
+            Self::Variant(name, index, content) => Self::Variant(name, *index, Box::new(content.unordered())),
+            Self::List(tag, elements) => Self::List(*tag, ascending(elements.iter().map(Self::unordered))),
+            Self::Map(tag, entries) => {
+                let entries = entries.iter().map(|(key, value)| (key.clone(), value.unordered()));
+                Self::Map(*tag, ascending(entries))
+            }
+            plain => plain.clone(),
+        }
+    }
+
     fn plain(&self) -> Vec<u8> {
         let mut writer = ValueWriter::lent(true);
         self.write(&mut writer, None)
             .map_or(Vec::new(), |()| writer.written.bytes().to_vec())
     }
+}
+
+/// Sorts a list if it is a hash set, and otherwise the collections within its elements.
+///
+/// A set shows itself by the same elements in another order. But so does a list of equal sets whose
+/// orders happen to have changed places, and sorting that list, or the lists in a set, would change
+/// the value. Such a comparison therefore decides nothing.
+fn sort_list_unlike(own: &mut [Tree<'_>], other: &[Tree<'_>]) {
+    if &*own == other {
+        return;
+    }
+    let is_permuted = ascending(own.iter()) == ascending(other.iter());
+    let has_same_positions = own.iter().map(Tree::unordered).eq(other.iter().map(Tree::unordered));
+    if is_permuted && !has_same_positions {
+        own.sort_by(|one, other| key_order(&one.plain()).cmp(&key_order(&other.plain())));
+    } else if has_same_positions && !is_permuted {
+        for (own, other) in own.iter_mut().zip(other) {
+            own.sort_maps_unlike(other);
+        }
+    }
+}
+
+fn ascending<T: Ord>(elements: impl Iterator<Item = T>) -> Vec<T> {
+    let mut elements = Vec::from_iter(elements);
+    elements.sort_unstable();
+    elements
 }

@@ -1,5 +1,7 @@
 //! Writes a value of any type: the half of the format that is serde's `Serializer`.
 
+pub(super) mod json;
+
 use std::fmt::{Display, Write as _};
 
 use serde::ser::{
@@ -7,13 +9,14 @@ use serde::ser::{
     SerializeTupleStruct, SerializeTupleVariant, Serializer,
 };
 
+use self::json::Json;
 use super::VALUE_ENCODING_BYTES_MAX;
 use super::annex::without_annex;
 use super::description::{Description, Tag};
 use super::dialect::Dialect;
 use super::fault::Fault;
 use super::lent::{Lent, Reusable, Spares};
-use super::order;
+use super::order::Order;
 use super::shape::{BARE, Kind, Shape};
 use super::shortcuts::takes_shortcuts;
 use crate::key::KEPT_BYTES_MAX;
@@ -49,6 +52,12 @@ impl Written {
         &mut self.bytes
     }
 
+    /// Takes back all but the first `len` bytes.
+    fn truncate(&mut self, len: usize) {
+        self.bytes.truncate(len);
+        self.len = len;
+    }
+
     #[inline(always)]
     pub(super) fn push(&mut self, bytes: &[u8]) {
         self.len += bytes.len();
@@ -67,6 +76,8 @@ pub struct ValueWriter {
     pub(super) is_bare: bool,
     /// Whether the description is written too, and not only the plain encoding.
     is_described: bool,
+    /// Whether a field or a variant has come, whose name only a description would have.
+    pub(super) has_names: bool,
     pub(super) description: Description,
     /// Whether the value can be read only with its description.
     pub(super) needs_description: bool,
@@ -76,6 +87,7 @@ pub struct ValueWriter {
     text: String,
     /// Whether types are told that the format is human-readable.
     pub(super) is_textual: bool,
+    pub(super) json: Json,
     depth: usize,
     /// The elements of all lists and maps so far.
     elements: u64,
@@ -107,14 +119,18 @@ impl Reusable for ValueWriter {
             shape,
             is_bare,
             is_described,
+            has_names,
             description,
             needs_description,
             details,
             text,
             is_textual,
+            json,
             depth,
             elements,
         } = self;
+        json.clear();
+        *has_names = false;
         written.bytes.clear();
         description.clear();
         details.clear();
@@ -168,12 +184,16 @@ impl ValueWriter {
 
     #[inline]
     pub(super) fn open_struct(&mut self) -> Result<&mut Self, Fault> {
+        self.has_names = true;
         self.tag(Tag::Struct);
         self.enter()
     }
 
     #[inline]
     pub(super) fn close_struct(&mut self) -> Result<(), Fault> {
+        if self.json.is_in_number() {
+            return self.close_json_number();
+        }
         self.tag(Tag::End);
         self.depth -= 1;
         Ok(())
@@ -202,6 +222,16 @@ impl ValueWriter {
     fn begin_element<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Fault> {
         self.mark_element();
         value.serialize(self)
+    }
+
+    /// The same in a collection of unknown type, and notes whether the keys come in order.
+    fn begin_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Fault> {
+        let start = self.written.len();
+        self.begin_element(key)?;
+        if self.is_described {
+            self.description.end_key(self.written.bytes(), start);
+        }
+        Ok(())
     }
 
     #[inline]
@@ -256,6 +286,7 @@ impl ValueWriter {
     }
 
     pub(super) fn variant(&mut self, index: u32, name: &str) {
+        self.has_names = true;
         self.name(Tag::Variant, name);
         self.shape.add(Kind::Variant);
         self.unsigned(index.into());
@@ -297,21 +328,26 @@ impl ValueWriter {
     fn collection<K: Serialize, V: Serialize>(
         &mut self,
         mut entries: impl Iterator<Item = (K, V)>,
-        (is_random, tag): (bool, Tag),
+        order: Order,
+        tag: Tag,
     ) -> Result<(), Fault> {
         let (least, most) = entries.size_hint();
         self.list(most.filter(|most| *most == least), tag)?;
         let write = |(key, value): (K, V)| {
-            self.begin_element(&key)?;
+            if order == Order::Unknown {
+                self.begin_key(&key)?;
+            } else {
+                self.begin_element(&key)?;
+            }
             if tag == Tag::Map {
                 value.serialize(&mut *self)?;
             }
             self.end_element();
             Ok(())
         };
-        match is_random {
-            true => sorted(entries)?.into_iter().try_for_each(write)?,
-            false => entries.try_for_each(write)?,
+        match order {
+            Order::Hashed => sorted(entries)?.into_iter().try_for_each(write)?,
+            Order::Own | Order::Unknown => entries.try_for_each(write)?,
         }
         self.close()
     }
@@ -538,11 +574,11 @@ impl Serializer for &mut ValueWriter {
 
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, elements: I) -> Result<(), Fault> {
         let entries = elements.into_iter().map(|element| (element, ()));
-        self.collection(entries, (order::is_random::<I>(), Tag::List))
+        self.collection(entries, Order::of::<I>(), Tag::List)
     }
 
     fn collect_map<K: Serialize, V: Serialize, I: IntoIterator<Item = (K, V)>>(self, entries: I) -> Result<(), Fault> {
-        self.collection(entries.into_iter(), (order::is_random::<I>(), Tag::Map))
+        self.collection(entries.into_iter(), Order::of::<I>(), Tag::Map)
     }
 
     #[inline]
@@ -609,7 +645,11 @@ macro_rules! named_parts {
             // In place, the name is a constant. Without optimisation that only costs stack.
             #[cfg_attr(not(debug_assertions), inline(always))]
             fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Result<(), Fault> {
-                self.name(Tag::Field, name);
+                if name == json::NUMBER {
+                    self.open_json_number();
+                } else {
+                    self.name(Tag::Field, name);
+                }
                 value.serialize(&mut **self)
             }
 
@@ -638,12 +678,7 @@ impl SerializeMap for &mut ValueWriter {
     type Error = Fault;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Fault> {
-        let start = self.written.len();
-        self.begin_element(key)?;
-        if self.is_described {
-            self.description.end_key(self.written.bytes(), start);
-        }
-        Ok(())
+        self.begin_key(key)
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Fault> {
@@ -652,7 +687,20 @@ impl SerializeMap for &mut ValueWriter {
         Ok(())
     }
 
+    fn serialize_entry<K: Serialize + ?Sized, V: Serialize + ?Sized>(
+        &mut self,
+        key: &K,
+        value: &V,
+    ) -> Result<(), Fault> {
+        if json::is_value::<V>() && self.orders_json() {
+            return self.json_entry(&|writer| key.serialize(writer), &|writer| value.serialize(writer));
+        }
+        self.serialize_key(key)?;
+        self.serialize_value(value)
+    }
+
     fn end(self) -> Result<(), Fault> {
+        self.write_held_entries()?;
         self.close()
     }
 }

@@ -94,11 +94,11 @@ fn delete_row(evaluation: &mut Evaluation<'_>, row: &Key) -> Result<bool, Abort>
                     "{row} is an index entry; delete its row {key} instead"
                 )));
             }
-            Some(_) => evaluation.delete(&key)?,
+            Some(_) => evaluation.delete_in_table(&key)?,
             None => {}
         }
     }
-    evaluation.delete(row).map(|()| true)
+    evaluation.delete_in_table(row).map(|()| true)
 }
 
 /// Whether a thunk exists only from level 4 on.

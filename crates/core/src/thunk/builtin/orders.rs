@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::codec::{decode_plain, encode_plain, has_expired};
+use crate::codec::{decode_plain, has_expired, plain_value};
 use crate::key::{Key, KeyRange, SYSTEM_PREFIX, Value};
 use crate::thunk::{Evaluation, Thunk, expiry, protected};
 use crate::transaction::{Abort, Footprint, ThunkId};
@@ -16,8 +16,8 @@ use crate::transaction::{Abort, Footprint, ThunkId};
 /// read, and its space returns once no snapshot needs the rows. Watches see a deletion of each key.
 ///
 /// It cannot be called by another thunk or end a staged transaction. With groups it needs all of
-/// them. It knows nothing of tables: delete the ranges of their indexes too. It leaves the catalog
-/// and the schedule alone.
+/// them. It aborts if the range has only a part of an indexed table together with its indexes. It
+/// leaves the catalog and the schedule alone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteRange {
     /// The keys to remove.
@@ -65,9 +65,9 @@ impl Thunk for DeleteRanges {
     }
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
-        let mut ranges = Vec::new();
-        encode_plain(&self.footprint().ranges, &mut ranges);
-        evaluation.put(&DeleteRange::key(), Value::new(ranges))
+        let ranges = self.footprint().ranges;
+        evaluation.check_range_deletion(&ranges)?;
+        evaluation.put(&DeleteRange::key(), plain_value(&ranges))
     }
 }
 
@@ -104,7 +104,7 @@ impl Thunk for Collect {
         for key in self.keys.iter().filter(|key| !key.is_system()) {
             let stored = evaluation.with_expired(|evaluation| evaluation.peek(key));
             if stored.is_some_and(|stored| has_expired(&stored, now)) {
-                evaluation.delete(key)?;
+                evaluation.delete_in_table(key)?;
             }
         }
         evaluation.put(&Self::key(), Value::new(self.upto.as_bytes()))

@@ -8,6 +8,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::merge::merge;
 use crate::codec::without_annex;
 use crate::key::{Key, Value};
 use crate::thunk::shown::shown;
@@ -168,7 +169,7 @@ impl Entry {
             }
             Intent::Replace => {}
             Intent::Append(operator) => {
-                evaluation.merge(key, *operator, value)?;
+                merge(evaluation, key, *operator, value)?;
                 // A value that grows is not sent back each time.
                 let grows = matches!(operator, Operator::Append | Operator::Union);
                 let merged = if grows { None } else { evaluation.get(key)? };

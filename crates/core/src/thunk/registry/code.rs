@@ -99,9 +99,6 @@ impl<T: Thunk> Code for CodeOf<T> {
     }
 
     fn types(&self) -> Option<Types> {
-        if T::__IS_INTERNAL {
-            return None;
-        }
         Some(Types {
             arguments: probed::<T>(),
             output: probed::<T::Output>(),

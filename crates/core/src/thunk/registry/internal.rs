@@ -10,6 +10,12 @@ use crate::transaction::ThunkId;
 impl Registry {
     #[inline]
     pub fn is_internal(&self, thunk: &ThunkId) -> bool {
-        self.has_internal && self.find(thunk).is_some_and(|code| code.is_internal())
+        self.has_internal && self.find(thunk).is_some_and(|code| code.is_internal)
+    }
+
+    /// Keeps clients from calling a registered thunk.
+    pub(crate) fn make_internal(&mut self, thunk: &ThunkId) {
+        self.thunks.get_mut(thunk).expect("it is registered").is_internal = true;
+        self.has_internal = true;
     }
 }

@@ -17,6 +17,8 @@ pub(in crate::thunk) struct Function {
     code: Arc<dyn Code>,
     /// `None` for Plimsoll's own thunks, and in a registry without a clock.
     pub(super) meter: Option<Arc<Meter>>,
+    /// Whether only thunks, jobs and actions may call it.
+    pub(super) is_internal: bool,
     /// Only queries use it.
     pub(super) coldness: Arc<Coldness>,
     /// Whether it has panicked at the error that ends the search for its first key.
@@ -28,6 +30,7 @@ impl Function {
         let clock = clock.filter(|_| !id.name.starts_with(RESERVED_PREFIX));
         let meter = clock.map(|clock| Arc::new(Meter::new(id.clone(), is_query, clock)));
         Self {
+            is_internal: code.is_internal(),
             code,
             meter,
             coldness: Arc::default(),
@@ -51,7 +54,10 @@ impl Registry {
         self.clock = Some(clock);
         let thunks = self.thunks.iter_mut().map(|thunk| (thunk, false));
         for ((id, function), is_query) in thunks.chain(self.queries.iter_mut().map(|query| (query, true))) {
-            *function = Function::new(id, is_query, Arc::clone(&function.code), self.clock);
+            *function = Function {
+                is_internal: function.is_internal,
+                ..Function::new(id, is_query, Arc::clone(&function.code), self.clock)
+            };
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{Code, Registry, RegistryError};
 use crate::codec::{DecodeError, inexactly};
-use crate::key::{Key, Value};
+use crate::key::Value;
 use crate::thunk::Evaluation;
 use crate::transaction::{Abort, Footprint, ThunkId};
 
@@ -15,8 +15,6 @@ pub(crate) trait Maintenance: Any + Send + Sync {
     fn indexes(&self) -> Vec<&'static str>;
     /// Its thunks of levels 3 and 4, whose versions stand for the table's definition.
     fn thunks(&self) -> [ThunkId; 2];
-    /// Whether a raw write to this key would bypass an index.
-    fn guards(&self, key: &Key) -> bool;
     fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<(), Abort>;
     /// Declares the table as a part of a switch, unless the catalog has this definition.
     fn switch(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort>;
@@ -58,14 +56,6 @@ impl Registry {
 
     pub(crate) fn maintained(&self) -> impl Iterator<Item = &dyn Maintenance> {
         self.tables.iter().map(Arc::as_ref)
-    }
-
-    /// The table whose indexes a built-in thunk would bypass, if it writes to such a table.
-    pub fn bypassed_by(&self, footprint: impl FnOnce() -> Footprint) -> Option<&'static str> {
-        let writes = (!self.tables.is_empty()).then(footprint)?.writes;
-        let mut tables = self.tables.iter();
-        let bypassed = tables.find(|table| writes.iter().any(|key| table.guards(key)));
-        bypassed.map(|table| table.table())
     }
 }
 

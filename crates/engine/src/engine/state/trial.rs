@@ -284,6 +284,12 @@ impl<S: ReplicaState> View for Run<'_, S> {
         self.trial.is_abandoned()
     }
 
+    fn scan_catalog(&self, _: &KeyRange) -> Vec<(Key, Versioned)> {
+        // This only serves to refuse a raw write, which the record will do. Fetching it would make
+        // the dry run depend on a group that the call may not need.
+        Vec::new()
+    }
+
     fn catalog(&self, key: &Key) -> Option<Value> {
         let found = match Active::is_under(key) {
             true => self.last_switch(key),

@@ -149,6 +149,13 @@ impl<S: ReplicaState> View for Applied<'_, S> {
         self.own.announce(keys);
     }
 
+    fn scan_catalog(&self, range: &KeyRange) -> Vec<(Key, Versioned)> {
+        if self.has_groups() {
+            return self.abandon();
+        }
+        self.scan(range, Portion::of_entries(usize::MAX), Direction::Forward)
+    }
+
     fn catalog(&self, key: &Key) -> Option<Value> {
         let copy = (self.has_groups() && !Level::is_under(key)).then(|| copy_of(self.own.id, key));
         Some(self.stored(copy.as_ref().unwrap_or(key))?.value)

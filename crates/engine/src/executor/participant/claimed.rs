@@ -332,6 +332,10 @@ impl View for Claimed<'_> {
         self.whole.owner(key)
     }
 
+    fn scan_catalog(&self, range: &KeyRange) -> Vec<(Key, Versioned)> {
+        self.whole.scan_catalog(range)
+    }
+
     fn catalog(&self, key: &Key) -> Option<Value> {
         self.whole.catalog(key)
     }

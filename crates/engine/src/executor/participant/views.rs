@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use super::super::schedule::{Schedule, merged};
 use plimsoll_core::feed::keys::Kind;
-use plimsoll_core::groups::keys::{copies, copy_of, original_bytes};
+use plimsoll_core::groups::keys::{copies, copy_of, original_bytes, original_of};
 use plimsoll_core::groups::{Contribution, Given, GroupMap, Values};
 use plimsoll_core::id::GroupId;
 use plimsoll_core::key::{Direction, Key, KeyRange, Value};
@@ -158,6 +158,21 @@ impl View for Whole<'_> {
 
     fn is_all_in(&self, group: GroupId, range: &KeyRange) -> bool {
         self.own.map.is_all_in(group, range)
+    }
+
+    fn scan_catalog(&self, range: &KeyRange) -> Vec<(Key, Versioned)> {
+        let group = self.own.group;
+        let end = range.end().expect("the tables of the catalog end");
+        let copies = KeyRange::new(copy_of(group, range.start()), copy_of(group, end));
+        let found = self
+            .own
+            .state
+            .scan(&copies, Portion::of_entries(usize::MAX), Direction::Forward);
+        Vec::from_iter(
+            found
+                .into_iter()
+                .filter_map(|(copy, row)| Some((original_of(&copy)?, row))),
+        )
     }
 
     fn catalog(&self, key: &Key) -> Option<Value> {

@@ -14,7 +14,7 @@ use super::super::annex::Annexed;
 use super::super::call::{Output, hash_by_name};
 use super::super::datum::Datum;
 use super::super::details::Details;
-use super::super::dialect::{Dialect, inexactly, unrevised};
+use super::super::dialect::{Dialect, inexactly, under};
 use super::super::named::Unknown;
 use super::super::parsed::Draft;
 use super::super::row::{decode_row, draft_row, encode_row};
@@ -174,7 +174,10 @@ impl Case {
     /// All that the codec makes of the sample, as text.
     fn results(&self) -> Vec<String> {
         let _dialect = self.dialect.enter();
-        let _level = ((self.level < 4).then(inexactly), (self.level < 5).then(unrevised));
+        let _level = (
+            (self.level < 4).then(inexactly),
+            (self.level < 5).then(|| under(crate::rules::Rules::Level4)),
+        );
         match &self.sample {
             Sample::Order(value) => self.results_of(value),
             Sample::Account(value) => self.results_of(value),

@@ -11,8 +11,8 @@ use super::{Form, Submitted};
 use crate::codec::{self, DecodeError};
 use crate::encoding::text_of;
 use crate::key::Value;
-use crate::record::rules::Rules;
 use crate::record::terms::{Keys, Terms};
+use crate::rules::Rules;
 use crate::thunk::{Evaluation, Guarded, Thunk};
 use crate::transaction::{Abort, Content, ThunkId};
 
@@ -53,7 +53,7 @@ impl Unconverted {
             return Err(decode(&self.arguments).expect_err("any other wrapper is converted"));
         }
         // Such a record has no stamp, so the rules of the first release decode it.
-        let _unrevised = codec::unrevised();
+        let _rules = codec::under(Rules::Level4);
         codec::decode_value(&self.arguments)
     }
 
@@ -184,6 +184,7 @@ fn stamp_of(rules: Rules) -> u8 {
         Rules::Level4 => STAMP_OF_4,
         Rules::Level5 => STAMP_OF_5,
         Rules::Level6 => STAMP_OF_6,
+        Rules::Level7 => unreachable!("a record with these rules has the tagged encoding"),
     }
 }
 

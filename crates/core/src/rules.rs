@@ -9,7 +9,7 @@ use crate::encoding::{Decode, Encode};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum Rules {
     /// A scan pays for all own writes in its range, a reason does not name its type, and a NaN is
-    /// stored with the bits that it has. Plain built-in thunks need no others.
+    /// stored with the bits that it has. Up to level 6, bare calls have these.
     #[default]
     Bare,
     /// A scan pays for what it reads, and a reason names its type.
@@ -20,9 +20,13 @@ pub enum Rules {
     Level5,
     /// Besides, an output that cannot be read by position is encoded like a row.
     Level6,
+    /// Besides, equal values have equal bytes, raw values and reasons carry their names, only a
+    /// table writes its indexed rows, and calls wait for the first build of a unique index. Bare
+    /// calls have these rules too.
+    Level7,
 }
 
 impl Rules {
-    /// Those of new records, and of evaluations that are never logged, such as queries.
-    pub const LATEST: Self = Self::Level6;
+    /// Those of evaluations that are never logged, such as queries.
+    pub const LATEST: Self = Self::Level7;
 }

@@ -193,6 +193,7 @@ pub(crate) fn world(scenario: &Scenario, topology: &Topology, seed: Seed) -> Res
 fn node_registry(scenario: &Scenario) -> Registry {
     let mut registry = registry_for(&scenario.workload);
     registry.query::<Neighbours>().expect("its name is free");
+    registry.seal();
     // The replicas of an embedded database change their code together, and so have no build.
     let machine = scenario.world.machine.as_ref();
     if machine.is_none_or(|machine| machine.layout != Layout::Embedded) {

@@ -24,7 +24,7 @@ const BY_EMAIL: Table<String, ()> = Table::new("users.by-email");
 const UNDECLARED: IndexedTable<u64, User> =
     PLAIN.indexed(|_, user: &User, entries| entries.unique(BY_EMAIL, &user.email, &()));
 const UNIQUE: IndexedTable<u64, User> = UNDECLARED.declaring(&[BY_EMAIL.index(1)]);
-const RETIRED: IndexedTable<u64, User> = UNDECLARED.declaring(&[BY_EMAIL.index(1).retired()]);
+const RETIRED: IndexedTable<u64, User> = UNDECLARED.declaring(&[BY_EMAIL.index(1)]);
 const LOWER: IndexedTable<u64, User> = PLAIN
     .indexed(|_, user: &User, entries| entries.unique(BY_EMAIL, &user.email.to_lowercase(), &()))
     .declaring(&[BY_EMAIL.index(2)]);

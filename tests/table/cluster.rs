@@ -22,7 +22,7 @@ const PLAIN: Table<u64, Member> = Table::new("members");
 const RULE: IndexedTable<u64, Member> =
     PLAIN.indexed(|_, member: &Member, entries| entries.unique(BY_NAME, &member.name, &()));
 const INDEXED: IndexedTable<u64, Member> = RULE.declaring(&[BY_NAME.index(1)]);
-const RETIRED: IndexedTable<u64, Member> = RULE.declaring(&[BY_NAME.index(1).retired()]);
+const RETIRED: IndexedTable<u64, Member> = RULE.declaring(&[BY_NAME.index(1)]);
 
 /// The same thunk in each build of the program, which has only its own definition of the table.
 #[derive(Serialize, Deserialize)]

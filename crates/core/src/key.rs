@@ -119,6 +119,13 @@ pub const TRANSIENT_PREFIX: &[u8] = b"\xff\xffg";
 /// one.
 pub const INDEXES_PREFIX: &[u8] = b"~plimsoll.indexes\0";
 
+/// The prefix of the catalog's rows with the state of a table. Every call of a program reads those
+/// of the tables that have migrations.
+pub const TABLES_PREFIX: &[u8] = b"~plimsoll.tables\0";
+
+/// The key of the ranges that `delete_later` has yet to pass. Every write reads it.
+pub const DELETIONS: &[u8] = b"~plimsoll.deletions\0";
+
 /// The key of the list of reservations, which every open transaction reads before it commits.
 pub const RESERVATIONS: &[u8] = b"\xff\xffreservations";
 

@@ -280,8 +280,8 @@ pub enum Abort {
         /// When the reservation ends, in timestamp time, unless the holder ends before.
         until: Hlc,
     },
-    /// The thunk was evaluated twice over the same snapshot and did not do the same: see
-    /// [`Registry::evaluate_twice`](crate::thunk::Registry::evaluate_twice).
+    /// The thunk was evaluated several times over the same snapshot and did not always do the same.
+    /// Nodes try that with its first calls, and with a few later ones.
     #[error(
         "thunk {thunk} is not deterministic: evaluated twice over the same snapshot with the same arguments, \
          {what}; replicas would diverge. Use now() for the time, rng() and uuid() for randomness, BTreeMap and \
@@ -344,15 +344,26 @@ pub enum Abort {
         limit: u64,
     },
     /// The record had no effect and has left its id unused, so handles submit the call again. No
-    /// caller is answered this, but a thunk gets it from an index that is still being built.
-    #[error("{}", index.as_ref().map_or("the transaction was admitted by a build that is not active".to_owned(), |index| format!("index {index} cannot be used yet: its build has not finished")))]
+    /// caller is answered this, but a thunk gets it from a table or an index that is not ready.
+    #[error("{}", voided(index.as_deref()))]
     #[non_exhaustive]
     Void {
-        /// That index.
+        /// That table or index.
         index: Option<String>,
         /// The key that the record needed and had not claimed, in a database with groups.
         unclaimed: Option<Key>,
     },
+    /// Like [`Void`](Abort::Void), because the thunk draws random numbers and its record has no seed.
+    #[doc(hidden)]
+    #[error("the record of thunk {thunk} has no seed for its random numbers")]
+    Unseeded { thunk: ThunkId },
+}
+
+fn voided(awaited: Option<&str>) -> String {
+    match awaited {
+        Some(name) => format!("{name} cannot be used yet: its build, a migration or `delete_later` has not finished"),
+        None => "the transaction was admitted by a build that is not active".to_owned(),
+    }
 }
 
 /// The call in a footprint that allows an access.
@@ -462,6 +473,20 @@ impl Abort {
 
 #[doc(hidden)]
 impl Abort {
+    /// The end of a record whose call has to wait for work on this table or index.
+    pub fn awaiting(name: &str) -> Self {
+        Self::Void {
+            index: Some(name.to_owned()),
+            unclaimed: None,
+        }
+    }
+
+    /// Whether the record has left no trace, not even under its id.
+    #[inline]
+    pub fn is_void(&self) -> bool {
+        matches!(self, Self::Void { .. } | Self::Unseeded { .. })
+    }
+
     /// The end of a record that needed a key which it had not claimed.
     pub fn unclaimed(key: Key) -> Self {
         Self::Void {
@@ -506,7 +531,7 @@ impl Abort {
                 cut_name(thunk);
                 cut_text(what);
             }
-            Self::TooDeep { thunk, .. } => cut_name(thunk),
+            Self::TooDeep { thunk, .. } | Self::Unseeded { thunk } => cut_name(thunk),
             Self::Stale { keys, .. } => keys.iter_mut().for_each(cut_key),
             Self::Reserved { key, .. } | Self::KeyMissed { key } => cut_key(key),
             Self::Expired { .. }
@@ -570,6 +595,15 @@ pub enum Outcome {
     Committed(Value),
     /// It took no effect, for this reason.
     Aborted(Abort),
+}
+
+#[doc(hidden)]
+impl Outcome {
+    /// See [`Abort::is_void`].
+    #[inline]
+    pub fn is_void(&self) -> bool {
+        matches!(self, Self::Aborted(abort) if abort.is_void())
+    }
 }
 
 impl Encode for Outcome {

@@ -18,8 +18,7 @@ pub(crate) struct Indexes {
     pub(crate) declared: Vec<TokenStream>,
 }
 
-/// `KIND` or `KIND(FIELDS)`, followed by any of `, version = N`, `, sparse`, `, online` and
-/// `, retired`.
+/// `KIND` or `KIND(FIELDS)`, followed by any of `, version = N`, `, sparse` and `, online`.
 pub(crate) struct Index {
     kind: Ident,
     fields: Vec<Ident>,
@@ -29,7 +28,6 @@ pub(crate) struct Index {
     /// Whether the field is a list, of which each element has an entry.
     is_of_each: bool,
     is_online: bool,
-    is_retired: bool,
 }
 
 impl Index {
@@ -48,7 +46,6 @@ impl Index {
             is_sparse: false,
             is_of_each: false,
             is_online: false,
-            is_retired: false,
         })
     }
 }
@@ -58,7 +55,6 @@ impl Parse for Index {
         let mut index = Self::of_kind(input.parse()?, input)?;
         while input.parse::<Option<Token![,]>>()?.is_some() && !input.is_empty() {
             match input.parse::<Ident>()? {
-                word if word == "retired" => index.is_retired = true,
                 word if word == "online" => index.is_online = true,
                 word if word == "sparse" => index.is_sparse = true,
                 word if word == "version" => {
@@ -66,10 +62,7 @@ impl Parse for Index {
                     index.version = input.parse::<LitInt>()?.base10_parse()?;
                 }
                 word => {
-                    return Err(Error::new(
-                        word.span(),
-                        "expected `version = N`, `sparse`, `online` or `retired`",
-                    ));
+                    return Err(Error::new(word.span(), "expected `version = N`, `sparse` or `online`"));
                 }
             }
         }
@@ -196,10 +189,8 @@ impl Indexes {
             + (u32::from(index.is_sparse) << 20)
             + (u32::from(index.is_of_each) << 21);
         let version = 4 * u32::from(index.version) + of_kind;
-        let retired = index.is_retired.then(|| quote!(.retired()));
         let online = index.is_online.then(|| quote!(.online()));
-        self.declared
-            .push(quote!(Self::#constant.index(#version) #online #retired));
+        self.declared.push(quote!(Self::#constant.index(#version) #online));
         Ok(())
     }
 }

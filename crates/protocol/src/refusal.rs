@@ -294,14 +294,15 @@ pub enum Refusal {
          nodes the same code, correct the rows in their divergence files, and run `plimsoll group resume {0} {1}`"
     )]
     GroupsDiffer(u32, u32),
-    /// The transaction needs an index that is still being built, or whose build has failed. Handles
-    /// retry it until their deadline.
+    /// The transaction needs an index that is still being built, a table that a migration has taken,
+    /// or a range that `delete_later` is emptying; or that work has failed. Handles retry it until
+    /// their deadline.
     #[error(
-        "index {index} is still being built; retry later, and next time deploy an index before its first use. If its build has \
-         failed, `plimsoll tables` names the rows to correct"
+        "{index} is still being built, migrated or emptied by `delete_later`; retry later. If that has failed, \
+         `plimsoll tables` and `plimsoll jobs` say what to correct"
     )]
     IndexBuilding {
-        /// The index.
+        /// The index or the table.
         index: String,
     },
 }

@@ -149,6 +149,7 @@ impl Kit {
             if scenario.features.live_queries {
                 registry.query::<Neighbours>().expect("its name is free");
             }
+            registry.seal();
             if self.has_builds() {
                 registry.set_build(number);
             }

@@ -8,9 +8,10 @@ use super::database::Plimsoll;
 use super::shared::check_runtime;
 use crate::runtime::mail::inbox::Event;
 use plimsoll_core::id::NodeId;
+use plimsoll_core::record::Rules;
 use plimsoll_core::thunk::{RegistryError, Thunk};
 use plimsoll_core::transaction::ThunkId;
-use plimsoll_engine::engine::ReplicaStatus;
+use plimsoll_engine::engine::{CodeStatus, ReplicaStatus};
 
 /// How often to look whether the replicas know of each other's code. A round of frames between them
 /// takes about as long.
@@ -42,9 +43,26 @@ impl Plimsoll {
             }
             // After the deadline some replica cannot be reached. The next submit reports that
             // better.
-            let _ = timeout(self.deadline(), self.until_known(&ThunkId::of::<T>())).await;
+            let thunk = ThunkId::of::<T>();
+            let both = async {
+                self.until_known(&thunk).await;
+                self.log_addition(&thunk).await;
+            };
+            let _ = timeout(self.deadline(), both).await;
         }
         Ok(())
+    }
+
+    /// Lets the program's thunks schedule this one, from the same record on in every replica.
+    async fn log_addition(&self, thunk: &ThunkId) {
+        // Members of 0.5.0 would keep that row in another group.
+        let knows_row = |code: &CodeStatus| Rules::at(code.level) >= Rules::Level7;
+        if let Some(addition) = self.registry().addition_of(thunk)
+            && self.code().await.values().any(knows_row)
+            && let Err(error) = self.submit(&addition).await
+        {
+            tracing::warn!(%thunk, %error, "this thunk can be submitted, but not scheduled until the builder registers it");
+        }
     }
 
     /// Waits until no replica of this process believes that another one lacks the thunk.

@@ -125,8 +125,9 @@ impl Builder {
         self
     }
 
-    /// Evaluates every thunk once, in debug builds too. A [registry](Builder::registry) that
-    /// evaluates twice by itself still does.
+    /// Evaluates every thunk once: in debug builds too, and its first calls as well, which are
+    /// otherwise repeated to find out whether it is deterministic. A [registry](Builder::registry)
+    /// that evaluates twice by itself still does.
     pub fn evaluate_once(mut self) -> Self {
         self.thunks.evaluate_once();
         self

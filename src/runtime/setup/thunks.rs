@@ -38,13 +38,12 @@ macro_rules! registration_methods {
             self
         }
 
-        /// Registers a table. An embedded database or a node fails to open if the change of its
-        /// definition is unsafe. The catalog takes the definition when the database opens or the
-        /// cluster switches to this build, and its indexes are then built and its migrations run in
-        /// the background: see [`table_ready`](crate::Plimsoll::table_ready).
+        /// Registers a table, which thunks and queries may then use. An embedded database or a node
+        /// fails to open if the change of its definition is unsafe. The catalog takes the
+        /// definition when the database opens or the cluster switches to this build. Its indexes
+        /// are then built and its migrations run, and the calls that need them wait.
         ///
-        /// A remote handle does not change the catalog, but refuses writes that would bypass the
-        /// table's indexes.
+        /// A remote handle does not change the catalog.
         pub fn table(mut self, table: impl Into<plimsoll_core::table::Definition>) -> Self {
             self.thunks.change(|registry| registry.table(table).map(drop));
             self
@@ -72,6 +71,7 @@ pub(crate) use registration_methods;
 pub(crate) struct Thunks {
     registry: Result<Registry, RegistryError>,
     evaluates_twice: bool,
+    has_probation: bool,
 }
 
 impl Thunks {
@@ -79,6 +79,7 @@ impl Thunks {
         Self {
             registry: Ok(registry),
             evaluates_twice: false,
+            has_probation: true,
         }
     }
 
@@ -100,11 +101,13 @@ impl Thunks {
     /// later.
     pub(crate) fn evaluate_twice(&mut self) {
         self.evaluates_twice = true;
+        self.has_probation = true;
     }
 
-    /// Lets the registry decide how many times thunks are evaluated.
+    /// Repeats no call, unless the registry does so by itself.
     pub(crate) fn evaluate_once(&mut self) {
         self.evaluates_twice = false;
+        self.has_probation = false;
     }
 
     /// The registry of a process that evaluates logged records.
@@ -118,7 +121,13 @@ impl Thunks {
                       0.10.5` and `cargo update rand_xoshiro@0.8 --precise 0.8.2`",
             });
         }
-        Ok(self.into_client_registry()?)
+        let has_probation = self.has_probation;
+        let mut registry = self.into_client_registry()?;
+        if !has_probation {
+            registry.end_probation();
+        }
+        registry.seal();
+        Ok(registry)
     }
 
     /// The registry of a handle that only submits.

@@ -119,6 +119,7 @@ where
     let pipeline = worker.pipeline();
     let mut engine = parts.engine;
     engine.watch_over(&worker);
+    engine.set_secret(uuid::Uuid::new_v4().into_bytes());
     if parts.relay.is_some() {
         engine.allow_relaying();
     }

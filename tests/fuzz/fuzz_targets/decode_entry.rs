@@ -38,6 +38,8 @@ fn in_encoding(encoding: Encoding) -> [LogEntry; 2] {
         content: Some(Content::from_bits(9)),
         trust: Trust::AllBut(vec![NodeId::new(3)].into()),
         placement: placement.into(),
+        seed: (encoding == Encoding::Tagged).then(|| Box::new(plimsoll_core::record::Seed([7; 16]))),
+        repetitions: if encoding == Encoding::Tagged { 7 } else { 0 },
         encoding,
     };
     let records = vec![Record { hlc, transaction }.into()];

@@ -38,6 +38,8 @@ const MORE: u8 = 1 << 7;
 
 /// The flags of the second byte.
 const TRUST: u8 = 1;
+const SEED: u8 = 1 << 1;
+const REPETITIONS: u8 = 1 << 2;
 
 /// The first byte of a call.
 const BARE: u8 = 0;
@@ -59,12 +61,17 @@ impl Encode for Transaction {
             content,
             trust,
             placement,
+            seed,
+            repetitions,
             encoding,
         } = &self.header;
         if *encoding == Encoding::Legacy {
             return Wire::of(self).encode(encoder);
         }
         let Footprint { reads, ranges, writes } = &self.footprint;
+        let more = flag_if(TRUST, !matches!(trust, Trust::All))
+            | flag_if(SEED, seed.is_some())
+            | flag_if(REPETITIONS, *repetitions > 0);
         let flags = flag_if(READS, !reads.is_empty())
             | flag_if(RANGES, !ranges.is_empty())
             | flag_if(WRITES, !writes.is_empty())
@@ -72,7 +79,7 @@ impl Encode for Transaction {
             | flag_if(BUILD, build.is_some())
             | flag_if(CONTENT, content.is_some())
             | flag_if(PLACEMENT, !placement.is_empty())
-            | flag_if(MORE, !matches!(trust, Trust::All));
+            | flag_if(MORE, more != 0);
         self.id.encode(encoder)?;
         [TAG, flags].encode(encoder)?;
         self.call.encode(encoder)?;
@@ -98,9 +105,18 @@ impl Encode for Transaction {
         if flags & PLACEMENT != 0 {
             placement.encode(encoder)?;
         }
-        if flags & MORE != 0 {
-            TRUST.encode(encoder)?;
+        if more == 0 {
+            return Ok(());
+        }
+        more.encode(encoder)?;
+        if more & TRUST != 0 {
             trust.encode(encoder)?;
+        }
+        if let Some(seed) = seed {
+            seed.encode(encoder)?;
+        }
+        if more & REPETITIONS != 0 {
+            repetitions.encode(encoder)?;
         }
         Ok(())
     }
@@ -143,11 +159,20 @@ impl<Context> Decode<Context> for Transaction {
             header.placement = Placement::decode(decoder)?.into();
         }
         if flags & MORE != 0 {
+            let more = u8::decode(decoder)?;
             // A part that is not understood could change the outcome, so it cannot be skipped.
-            if u8::decode(decoder)? != TRUST {
+            if more & !(TRUST | SEED | REPETITIONS) != 0 {
                 return Err(DecodeError::Other("a record has a part of a later release"));
             }
-            header.trust = Decode::decode(decoder)?;
+            if more & TRUST != 0 {
+                header.trust = Decode::decode(decoder)?;
+            }
+            if more & SEED != 0 {
+                header.seed = Some(Decode::decode(decoder)?);
+            }
+            if more & REPETITIONS != 0 {
+                header.repetitions = Decode::decode(decoder)?;
+            }
         }
         Ok(Self {
             id,
@@ -236,6 +261,13 @@ mod tests {
         transaction
     }
 
+    fn on_probation() -> Transaction {
+        let mut transaction = usual(Encoding::Tagged);
+        transaction.header.seed = Some(Box::new(crate::record::Seed(*b"0123456789abcdef")));
+        transaction.header.repetitions = 7;
+        transaction
+    }
+
     /// These bytes are logged, so they are part of the format.
     #[test]
     fn records_keep_their_bytes() {
@@ -248,6 +280,11 @@ mod tests {
             (
                 usual(Encoding::Tagged),
                 b"\x01\xff\x3c\x01\x03pay\x07\x02xy\x01\x01k\x04\x01\x02\x03\x04\x05\x06\x09\0\0\0",
+            ),
+            (
+                on_probation(),
+                b"\x01\xff\xbc\x01\x03pay\x07\x02xy\x01\x01k\x04\x01\x02\x03\x04\x05\x06\x09\0\0\0\
+                  \x060123456789abcdef\x07",
             ),
             (
                 placed(Encoding::Tagged),
@@ -275,7 +312,7 @@ mod tests {
     fn a_part_of_a_later_release_is_an_error() {
         let mut bytes = plain_value(&placed(Encoding::Tagged)).as_bytes().to_vec();
         let second_flags = bytes.len() - 3;
-        bytes[second_flags] |= 2;
+        bytes[second_flags] |= 1 << 7;
         let error = decode_plain::<Transaction>(&bytes).unwrap_err();
         assert!(error.to_string().contains("later release"), "{error}");
     }

@@ -1,6 +1,7 @@
 //! What nodes add to a call before it is logged, and the questions that need both.
 
 use super::placement::BoxedPlacement;
+use super::seed::Seed;
 use super::submitted::{Form, Submitted};
 use super::trust::Trust;
 use crate::id::TransactionId;
@@ -25,6 +26,10 @@ pub struct Header {
     /// Only a record with a build trusts fewer than all members.
     pub trust: Trust,
     pub placement: BoxedPlacement,
+    /// What its thunk draws from. Most thunks never draw, and their records have none.
+    pub seed: Option<Box<Seed>>,
+    /// How many more times each replica runs its thunk, to find out whether that is deterministic.
+    pub repetitions: u8,
     pub encoding: Encoding,
 }
 

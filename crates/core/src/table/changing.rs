@@ -12,6 +12,8 @@ use crate::transaction::Abort;
 
 /// The table whose row is changed.
 pub(super) trait Changed: Rule {
+    fn name(&self) -> &'static str;
+
     /// Whether it has a rule of its own.
     fn has_entries(&self) -> bool;
 
@@ -71,6 +73,7 @@ pub(super) fn delete(table: &dyn Changed, evaluation: &mut Evaluation<'_>, row: 
 
 /// The value that a write replaces. Only a table with a rule pays for reading it.
 fn replaced(table: &dyn Changed, evaluation: &mut Evaluation<'_>, row: &Key) -> Result<Option<Value>, Abort> {
+    evaluation.check_writable(table.name())?;
     match table.has_entries() {
         true => evaluation.get(row),
         false => evaluation.replaced(row),

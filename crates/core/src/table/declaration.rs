@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::audit::{Audited, Problem, REMEDY};
-use super::catalog::{self, INDEXES, IndexState, MigrationState, TableState};
+use super::catalog::{self, INDEXES, IndexState, TableState};
 use super::conversions::ConversionChange;
 use super::definition::Definition;
 use super::entries::Index;
@@ -261,7 +261,7 @@ impl Definition {
                  earlier type until the table is built without problems"
             ));
         }
-        let lapsed = self.plan_indexes(&mut state, before.as_ref(), is_new);
+        let lapsed = self.plan_indexes(&mut state, before.as_ref());
         if schema.is_some() && codec::is_revised() {
             lineage.lapsed_indexes.extend(lapsed);
         }
@@ -292,7 +292,8 @@ impl Definition {
         self.plan_migrations(
             &mut state,
             schema.as_mut().map_or(&mut Vec::new(), |schema| &mut schema.suspended),
-        );
+            &mut lineage.taken,
+        )?;
         (state.key_type, state.key_description) = (own.to_string(), self.key_type.clone());
         state.definition = self.former_thunk().version;
         Ok(Entry { state, schema, lineage })
@@ -395,8 +396,8 @@ impl Definition {
 
     /// An index is its name, its version and the type of its keys. Any other is built anew.
     /// Returns those that cease to be ready.
-    fn plan_indexes(&self, state: &mut TableState, before: Option<&Schema>, is_new: bool) -> Vec<String> {
-        let wanted = || self.declared.iter().filter(|index| !index.is_retired);
+    fn plan_indexes(&self, state: &mut TableState, before: Option<&Schema>) -> Vec<String> {
+        let wanted = || self.declared.iter();
         let has_same_keys = |name: &str| {
             before.is_none_or(|before| before.types.index_keys.get(name) == self.types.index_keys.get(name))
         };
@@ -420,34 +421,11 @@ impl Definition {
             .iter()
             .filter(|index| !index.is_ready)
             .map(|index| index.name.clone());
-        let retired = self
-            .declared
-            .iter()
-            .filter(|index| is_new && index.is_retired)
-            .map(|index| index.name.to_owned());
         state
             .to_clean
-            .extend(gone.into_iter().map(|index| index.name).chain(unready).chain(retired));
+            .extend(gone.into_iter().map(|index| index.name).chain(unready));
         state.to_clean.sort_unstable();
         state.to_clean.dedup();
         lapsed
-    }
-
-    /// An unfinished migration that the definition lacks is suspended, and goes on when it returns.
-    fn plan_migrations(&self, state: &mut TableState, suspended: &mut Vec<MigrationState>) {
-        let is_dropped =
-            |known: &mut MigrationState| !known.is_done && self.migrations.iter().all(|(name, _)| known.name != *name);
-        suspended.extend(state.migrations.extract_if(.., is_dropped));
-        for (name, _) in &self.migrations {
-            if state.migrations.iter().all(|known| known.name != *name) {
-                let resumed = suspended.extract_if(.., |known| known.name == *name).next();
-                state.migrations.push(resumed.unwrap_or(MigrationState {
-                    name: (*name).to_owned(),
-                    rows: 0,
-                    is_done: false,
-                    next: None,
-                }));
-            }
-        }
     }
 }

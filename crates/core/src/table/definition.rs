@@ -38,6 +38,8 @@ pub struct Definition {
     type_names: &'static str,
     pub(crate) declared: &'static [Index],
     pub(super) migrations: Vec<(&'static str, ForRow)>,
+    /// Whether no call waits for the migrations.
+    pub(super) is_online: bool,
     pub(super) rows: Arc<dyn Rows>,
     pub(crate) row_type: Probed,
     pub(super) key_type: Vec<u8>,
@@ -124,6 +126,7 @@ impl Definition {
             type_names: typed.type_names,
             declared: typed.declared,
             migrations: Vec::new(),
+            is_online: false,
             row_type: typed.row_type,
             key_type: collected(table.types.key_type),
             partition: typed.partition.map(|component| component()),
@@ -156,7 +159,9 @@ where
     /// each step once over all rows, in this order and in batches, and records its name.
     ///
     /// A step is part of a transaction, so it must be deterministic. It may read and write any
-    /// table. If it fails, its batch has no effect, and is tried again when the database is next
+    /// registered table. The program's calls and queries wait until the migration has ended if they
+    /// touch this table or one that a step has touched, unless it is [online](Definition::online).
+    /// If a step fails, its batch has no effect, and is tried again when the database is next
     /// opened.
     pub fn migrating<const N: usize>(self, migrations: [(&'static str, Migration<K, V>); N]) -> Definition {
         let erased = |(name, step): (&'static str, Migration<K, V>)| -> (&'static str, ForRow) {
@@ -189,6 +194,16 @@ impl fmt::Debug for Definition {
 }
 
 impl Definition {
+    /// The same table, for whose migrations no call waits. The program must then cope with rows
+    /// before and after a step, and a step with rows that the program has written since.
+    #[must_use]
+    pub fn online(self) -> Self {
+        Self {
+            is_online: true,
+            ..self
+        }
+    }
+
     /// The name of the table.
     pub fn name(&self) -> &'static str {
         self.name
@@ -206,14 +221,12 @@ impl Definition {
 
     /// The indexes that can be scanned.
     pub(crate) fn index_names(&self) -> Vec<&'static str> {
-        let kept = self.declared.iter().filter(|index| !index.is_retired);
-        kept.map(|index| index.name).collect()
+        self.declared.iter().map(|index| index.name).collect()
     }
 
     /// Whether `other` is nothing but one of this table's indexes.
     fn has_as_index(&self, other: &Self) -> bool {
-        let is_it =
-            |index: &Index| index.name == other.name && !index.is_retired && (index.type_names)() == other.type_names;
+        let is_it = |index: &Index| index.name == other.name && (index.type_names)() == other.type_names;
         other.declared.is_empty() && other.migrations.is_empty() && self.declared.iter().any(is_it)
     }
 
@@ -266,10 +279,11 @@ impl Definition {
 
     /// The thunk that maintains the table at level 3, exactly as 0.2.0 names it.
     pub fn former_thunk(&self) -> ThunkId {
+        // Logs name this hash, in which earlier releases had a flag for each index.
         let indexes: Vec<_> = self
             .declared
             .iter()
-            .map(|index| (index.name, index.version, index.is_retired))
+            .map(|index| (index.name, index.version, false))
             .collect();
         let migrations: Vec<_> = self.migrations.iter().map(|(name, _)| *name).collect();
         let mut bytes = Vec::new();

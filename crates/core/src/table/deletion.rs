@@ -4,6 +4,10 @@
 //! So it needs no registration, runs under any build, and removes the entries of rules that the
 //! caller never knew. Tests: `tests/table/lists.rs`, and under faults `sim/tests/boards.rs`.
 
+mod pending;
+
+pub(crate) use pending::{await_pass, release};
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +18,8 @@ use super::writing::owner_of;
 use super::{Indexing, Table, TableKey, name_in, range_of};
 use crate::codec::{self, Annexed};
 use crate::key::{Key, KeyRange, Value};
-use crate::limits::{DELETION_BATCH_COST, DELETION_BATCH_ROWS_MAX};
+use crate::limits::{DELETION_BATCH_COST, DELETION_BATCH_ROWS_MAX, EVALUATION_COST_MAX};
+use crate::record::Rules;
 use crate::thunk::job::{BACKDATED, OWN_PREFIX};
 use crate::thunk::{Direction, Evaluation, Portion, Thunk};
 use crate::transaction::{Abort, ThunkId};
@@ -26,19 +31,25 @@ const BATCH: Portion = Portion {
     bytes: DELETION_BATCH_COST as usize / 2,
 };
 
+/// A transaction that has cost so much deletes no more rows itself.
+const INLINE_COST_MAX: u64 = EVALUATION_COST_MAX / 4;
+/// It reads so many at a time, since each may have a megabyte.
+const INLINE_ROWS_AT_ONCE: usize = 4;
+
 impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
-    /// Schedules a job that deletes the rows of `range` with all their index entries, however many
-    /// there are. The range is one of this table or of one of its indexes.
+    /// Deletes the rows of `range` with all their index entries, however many there are. The range
+    /// is one of this table or of one of its indexes.
     ///
-    /// The job exists only if this transaction commits, and passes the range once, in batches. Rows
-    /// stay visible until it reaches them. A row that is written into the range meanwhile may or
-    /// may not be deleted, so do not use the range again.
+    /// This transaction deletes the first 256 rows or so, and a job the others, in batches. Those
+    /// stay visible until the job reaches them. A call that writes a row into the rest of the range
+    /// waits until the job has ended or is cancelled, and this transaction must not write there.
     ///
     /// # Errors
     ///
-    /// The range is neither of this table nor of an index that is ready, the transaction is not
-    /// [open](Thunk::FINDS_KEYS), or the cluster is below level 5.
+    /// The range is neither of this table nor of an index that is ready, or the transaction is not
+    /// [open](Thunk::FINDS_KEYS).
     pub fn delete_later(&self, evaluation: &mut Evaluation<'_>, range: KeyRange) -> Result<(), Abort> {
+        evaluation.check_readable(self.name)?;
         let mut job = DeleteLater {
             table: self.name.to_owned(),
             range,
@@ -55,6 +66,9 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
             for (row, value) in evaluation.scan(&job.range, 1, Direction::Forward)? {
                 job.entries_of((&row, &value), None)?;
             }
+        }
+        if codec::follows(Rules::Level7) {
+            return job.begin(evaluation);
         }
         job.schedule(evaluation)
     }
@@ -88,16 +102,57 @@ impl Thunk for DeleteLater {
     type Output = ();
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
+        let Some(range) = self.delete_batch(evaluation)? else {
+            return evaluation.parent().map_or(Ok(()), |job| release(evaluation, job));
+        };
+        Self { range, ..self.clone() }.schedule(evaluation)
+    }
+}
+
+impl DeleteLater {
+    /// Deletes the first rows in the caller's transaction, which ends most lists, and leaves any
+    /// others to a job.
+    fn begin(mut self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
+        evaluation.check_open("calls `delete_later`")?;
+        let state = catalog::state_of(evaluation, &self.table);
+        let (until, mut passed) = (INLINE_COST_MAX.min(evaluation.cost() + DELETION_BATCH_COST), 0);
+        'inline: loop {
+            let is_spent = passed >= DELETION_BATCH_ROWS_MAX || evaluation.cost() >= until;
+            let limit = if is_spent { 1 } else { INLINE_ROWS_AT_ONCE };
+            let found = evaluation.scan(&self.range, limit, Direction::Forward)?;
+            if is_spent && !found.is_empty() {
+                break;
+            }
+            for (key, value) in &found {
+                // The job reports a row that cannot be deleted, and goes on when that is corrected.
+                let keys = self.keys_for(evaluation, (key, value), state.as_ref());
+                let Some(keys) = keys.ok().filter(|keys| keys.len() <= DELETION_BATCH_ROWS_MAX) else {
+                    break 'inline;
+                };
+                keys.iter().try_for_each(|key| evaluation.delete_in_table(key))?;
+                self.range = self.range.beyond(key, Direction::Forward);
+                passed += 1;
+            }
+            if found.len() < limit {
+                return Ok(());
+            }
+        }
+        let job = evaluation.schedule(evaluation.now().hlc.minus(BACKDATED), &self)?;
+        pending::note(evaluation, job, &self.range)
+    }
+
+    /// Returns what is left of the range, if anything.
+    fn delete_batch(&self, evaluation: &mut Evaluation<'_>) -> Result<Option<KeyRange>, Abort> {
         let source = self.source()?;
         // `portion` neither checks the caller's scope nor notes the range in a dry run.
         evaluation.scan(&self.range, 0, Direction::Forward)?;
         if self.range.is_empty() {
-            return Ok(());
+            return Ok(None);
         }
-        let (state, is_by_index) = (catalog::state_of(evaluation, &self.table), source != self.table);
-        if is_by_index {
+        let state = catalog::state_of(evaluation, &self.table);
+        if source != self.table {
             // The table was dropped, and its rows with it.
-            let Some(state) = &state else { return Ok(()) };
+            let Some(state) = &state else { return Ok(None) };
             if self.index != Some(self.shape_of(source, state)?) {
                 return Err(self.error(format!(
                     "index {source} has changed, so the range may now hold other rows; cancel this job, and call \
@@ -107,11 +162,7 @@ impl Thunk for DeleteLater {
         }
         let (found, mut passed) = (evaluation.portion(&self.range, BATCH)?, 0);
         for (key, stored) in &found {
-            let keys = match is_by_index {
-                true => self.keys_behind(evaluation, (key, &stored.value), state.as_ref()),
-                false => self.keys_of(evaluation, (key, &stored.value), state.as_ref()),
-            };
-            match keys {
+            match self.keys_for(evaluation, (key, &stored.value), state.as_ref()) {
                 // The rows before this one are deleted, and the next batch reports the error.
                 Err(_) if passed > 0 => break,
                 // A row with very many entries may need the whole cost limit.
@@ -123,22 +174,35 @@ impl Thunk for DeleteLater {
                 break;
             }
         }
-        if passed < found.len() || BATCH.is_filled_by(&found) {
-            // Starting at the beginning each time would pass all earlier deletions again.
-            let range = self.range.beyond(&found[passed - 1].0, Direction::Forward);
-            Self { range, ..self.clone() }.schedule(evaluation)?;
+        if passed == found.len() && !BATCH.is_filled_by(&found) {
+            return Ok(None);
         }
-        Ok(())
+        // Starting at the beginning each time would pass all earlier deletions again.
+        Ok(Some(self.range.beyond(&found[passed - 1].0, Direction::Forward)))
     }
-}
 
-impl DeleteLater {
     fn schedule(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
-        match evaluation.next_batch() {
-            Some(next) => evaluation.schedule_as(next.id, next.due, (ThunkId::of::<Self>(), self)),
-            None => evaluation
-                .schedule(evaluation.now().hlc.minus(BACKDATED), self)
-                .map(drop),
+        let soon = evaluation.now().hlc.minus(BACKDATED);
+        let call = (ThunkId::of::<Self>(), self);
+        match (evaluation.next_batch(), evaluation.parent()) {
+            (Some(next), _) => evaluation.schedule_as(next.id, next.due, call),
+            // The range is noted under the job's id.
+            (None, Some(job)) if codec::follows(Rules::Level7) => evaluation.schedule_as(job, soon, call),
+            (None, _) => evaluation.schedule(soon, self).map(drop),
+        }
+    }
+
+    /// The keys to delete for a row or an entry of the range.
+    fn keys_for(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        found: (&Key, &Value),
+        state: Option<&TableState>,
+    ) -> Result<Vec<Key>, Abort> {
+        if name_in(found.0.as_bytes()) == Some(&self.table) {
+            self.keys_of(evaluation, found, state)
+        } else {
+            self.keys_behind(evaluation, found, state)
         }
     }
 

@@ -26,7 +26,6 @@ const ENDS_EVERY: Duration = Duration::from_secs(8);
 pub struct Index {
     pub(crate) name: &'static str,
     pub(super) version: u32,
-    pub(super) is_retired: bool,
     pub(super) is_online: bool,
     pub(super) key_type: fn(&mut Vec<u8>),
     pub(super) key_fields: fn(&mut Vec<&'static str>),
@@ -36,22 +35,13 @@ pub struct Index {
 
 impl PartialEq for Index {
     fn eq(&self, other: &Self) -> bool {
-        (self.name, self.version, self.is_retired) == (other.name, other.version, other.is_retired)
+        (self.name, self.version) == (other.name, other.version)
     }
 }
 
 impl Eq for Index {}
 
 impl Index {
-    /// The same index, to be dropped. It is kept up to date until every member has this definition.
-    #[must_use]
-    pub const fn retired(self) -> Self {
-        Self {
-            is_retired: true,
-            ..self
-        }
-    }
-
     /// The same index, for whose first build no write waits. If it is unique, a duplicate of a row
     /// that the build has not reached then commits, and the build fails.
     #[must_use]

@@ -80,7 +80,6 @@ impl<K, V> Table<K, V> {
         Index {
             name: self.name,
             version,
-            is_retired: false,
             is_online: false,
             type_names: std::any::type_name::<(K, V)>,
             key_type: self.key_type,

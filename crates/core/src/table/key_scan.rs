@@ -85,6 +85,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> KeyScan<K, V, I> {
     }
 
     fn run(mut self, evaluation: &mut Evaluation<'_>) -> Result<Self, Abort> {
+        evaluation.check_readable(self.table.name)?;
         if self.lookup.is_some() {
             self.table.lookup(evaluation, self.rest.range.start())?;
         }

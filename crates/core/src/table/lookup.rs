@@ -7,8 +7,10 @@ use super::cursor::{Cursor, Page};
 use super::walk::{Filling, UNLINKED, Walk};
 use super::writing::owner_of;
 use super::{Indexing, RowError, Table, TableKey, name_in};
+use crate::codec;
 use crate::key::{Key, KeyRange, Value};
 use crate::query::Scan;
+use crate::record::Rules;
 use crate::thunk::lookahead::Lookahead;
 use crate::thunk::{Direction, Evaluation};
 use crate::time::{Hlc, Timestamp};
@@ -42,6 +44,23 @@ impl Lookup {
         catalog::ready_version(indexes, &self.index)
             .map(drop)
             .map_err(|why| self.error(why))
+    }
+
+    /// Makes the call wait while the index is being built.
+    fn when_ready(self, evaluation: &mut Evaluation<'_>) -> Result<Self, Abort> {
+        evaluation.check_readable(self.table)?;
+        let Err(error) = self.check(catalog::indexes_of(evaluation, self.table).as_deref()) else {
+            return Ok(self);
+        };
+        let is_awaited = catalog::is_awaited(evaluation, self.table, &self.index);
+        if is_awaited && codec::follows(Rules::Level7) {
+            // A thunk may take any error of a lookup to mean that there is no row.
+            return Err(evaluation.fail(Abort::awaiting(&self.index)));
+        }
+        if is_awaited && evaluation.is_marked {
+            return Err(Abort::awaiting(&self.index));
+        }
+        Err(error.into())
     }
 
     /// The key of the row to which a stored entry belongs.
@@ -112,6 +131,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         scan: Scan,
         after: Option<&Cursor>,
     ) -> Result<Page<K, V>, Abort> {
+        evaluation.check_readable(self.name)?;
         let (mut walk, mut filling) = (Walk::paged(self.name, scan, after)?, Filling::default());
         let undated = |value| Versioned {
             timestamp: Timestamp::last_at(Hlc::ZERO),
@@ -145,18 +165,8 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         Ok(filling.page)
     }
 
-    pub(super) fn lookup(&self, evaluation: &Evaluation<'_>, entry: &Key) -> Result<Lookup, Abort> {
-        let lookup = Lookup::new(self.name, entry);
-        match lookup.check(catalog::indexes_of(evaluation, self.name).as_deref()) {
-            Ok(()) => Ok(lookup),
-            Err(_) if evaluation.is_marked && catalog::is_awaited(evaluation, self.name, &lookup.index) => {
-                Err(Abort::Void {
-                    unclaimed: None,
-                    index: Some(lookup.index),
-                })
-            }
-            Err(error) => Err(error.into()),
-        }
+    pub(super) fn lookup(&self, evaluation: &mut Evaluation<'_>, entry: &Key) -> Result<Lookup, Abort> {
+        Lookup::new(self.name, entry).when_ready(evaluation)
     }
 
     fn owner(&self, evaluation: &mut Evaluation<'_>, row: &Key) -> Result<Option<(K, V)>, Abort> {

@@ -44,6 +44,9 @@ const FILLED_AT_ONCE: Portion = Portion {
 /// The time between two batches at level 3. From level 4 on the driver alone paces them.
 const PAUSE: Duration = Duration::from_millis(10);
 
+/// The pause of a migration before it looks again whether another one has ended.
+const QUEUED_FOR: Duration = Duration::from_millis(100);
+
 /// How many problems are named.
 const PROBLEMS_MAX: usize = 10;
 
@@ -102,16 +105,23 @@ impl Definition {
         // on.
         let may_migrate = is_batch || evaluation.scan(&range_of(self.name), 1, Direction::Forward)?.is_empty();
         let is_held = entry.schema.as_ref().is_some_and(|schema| schema.is_on_trial) && entry.state.building.is_none();
+        let is_queued = is_batch && self.awaits_other_migration(evaluation, &entry);
         while may_migrate
             && !is_held
+            && !is_queued
             && entry.state.building.is_none()
             && !entry.state.is_settled()
             && evaluation.cost() < until
         {
             self.advance(Self::migrate, evaluation, (&mut entry, &mut until))?;
         }
+        if !is_batch {
+            self.rehearse_migration(evaluation, &mut entry)?;
+        }
         let (job, now) = (catalog::job_of(self.name), evaluation.now().hlc);
-        let next = if entry.schema.is_some() {
+        let next = if is_queued && entry.state.building.is_none() {
+            now.plus(QUEUED_FOR)
+        } else if entry.schema.is_some() {
             evaluation.next_batch().map_or(now.minus(BACKDATED), |next| next.due)
         } else {
             now.plus(PAUSE)
@@ -331,24 +341,6 @@ impl Definition {
         }
         state.samples = self.samples().to_vec();
     }
-
-    /// Takes the first unfinished migration a few rows further.
-    fn migrate(&self, evaluation: &mut Evaluation<'_>, Entry { state, .. }: &mut Entry) -> Result<(), Abort> {
-        let Some(migration) = state.migrations.iter_mut().find(|migration| !migration.is_done) else {
-            return Ok(());
-        };
-        let step = self.migrations.iter().find(|(name, _)| migration.name == *name);
-        let (_, step) = step.expect("the catalog has no other unfinished migrations under this definition");
-        for (row, _) in next_of(evaluation, self.name, &mut migration.next)? {
-            // The step may have changed this row when it had the one before.
-            if let Some(value) = evaluation.get(&row)? {
-                evaluation.with_privilege(false, |evaluation| step(evaluation, &row, &value))?;
-                migration.rows += 1;
-            }
-        }
-        migration.is_done = migration.next.is_none();
-        Ok(())
-    }
 }
 
 fn note(state: &mut TableState, problem: String) {
@@ -358,7 +350,11 @@ fn note(state: &mut TableState, problem: String) {
 }
 
 /// The next rows of a table from `next` on. It moves `next` behind them, or clears it at the end.
-fn next_of(evaluation: &mut Evaluation<'_>, table: &str, next: &mut Option<Key>) -> Result<Vec<(Key, Value)>, Abort> {
+pub(super) fn next_of(
+    evaluation: &mut Evaluation<'_>,
+    table: &str,
+    next: &mut Option<Key>,
+) -> Result<Vec<(Key, Value)>, Abort> {
     let found = evaluation.scan(&rest_of(table, next), ROWS_AT_ONCE, Direction::Forward)?;
     *next = found.get(ROWS_AT_ONCE - 1).map(|(last, _)| last.next());
     Ok(found)

@@ -27,6 +27,7 @@ pub mod key_scan;
 pub mod key_type;
 mod lookup;
 mod maintenance;
+pub(crate) mod migration;
 mod named;
 pub mod number;
 pub mod own;

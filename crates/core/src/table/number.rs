@@ -86,6 +86,7 @@ impl<K: TableKey> Table<K, Number> {
         operator: Operator,
         operand: i64,
     ) -> Result<(), Abort> {
+        evaluation.check_writable(self.name)?;
         evaluation.merge_in_table(&self.key(key), operator, &Operator::of_number(operand))
     }
 }

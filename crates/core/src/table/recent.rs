@@ -12,6 +12,8 @@ use crate::key::{Key, Value};
 pub(crate) struct Recent {
     /// The last table that was found to have indexes, until the transaction changes the catalog.
     pub(super) indexes: Option<(&'static str, Rc<[IndexState]>)>,
+    /// Whether no `delete_later` is under way, until the transaction begins one.
+    pub(crate) has_no_deletions: bool,
     /// The entries of the last row that was read, which a write of that row needs.
     pub(super) entries: Option<(Source, IndexEntries)>,
 }
@@ -56,5 +58,6 @@ impl Recent {
     /// Must follow every change of the catalog.
     pub(crate) fn forget_indexes(&mut self) {
         self.indexes = None;
+        self.has_no_deletions = false;
     }
 }

@@ -91,6 +91,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         limit: usize,
         direction: Direction,
     ) -> Result<Vec<(K, V)>, Abort> {
+        evaluation.check_readable(self.name)?;
         // Below level 5 such a scan succeeds while it finds nothing, and logs may hold one.
         if let Err(error) = self.check_not_of_index(range)
             && codec::is_revised()
@@ -119,6 +120,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
 
     /// The row at `key`, even if the rule says that it has ended.
     fn stored(&self, evaluation: &mut Evaluation<'_>, key: K::Borrowed<'_>) -> Result<Option<V>, Abort> {
+        evaluation.check_readable(self.name)?;
         let row = self.key(key);
         let Some(stored) = evaluation.get(&row)? else {
             return Ok(None);
@@ -162,6 +164,10 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
 }
 
 impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Changed for Table<K, V, I> {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
     fn has_entries(&self) -> bool {
         self.has_rule()
     }

@@ -84,18 +84,25 @@ pub(super) struct Lineage {
     pub(super) lapsed_indexes: BTreeSet<String>,
     /// `None` unless a derived row has declared the table at level 7 or later.
     pub(super) row_key: Option<RowKey>,
+    /// The tables and indexes that the unfinished migrations have taken, this table among them.
+    pub(super) taken: BTreeSet<String>,
+    /// The build of the program whose rule was last compared with the entries of all rows.
+    pub(super) rule_checked_by: Option<u64>,
 }
 
 /// Records of earlier levels must write the bytes that they did, and a row names even the fields
 /// that `skip_serializing_if` leaves out.
 impl Serialize for Lineage {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut fields = serializer.serialize_struct("Lineage", 3 + usize::from(self.row_key.is_some()))?;
+        let is_of_level_7 = self.row_key.is_some() || !self.taken.is_empty() || self.rule_checked_by.is_some();
+        let mut fields = serializer.serialize_struct("Lineage", if is_of_level_7 { 6 } else { 3 })?;
         fields.serialize_field("conversions", &self.conversions)?;
         fields.serialize_field("has_present_type", &self.has_present_type)?;
         fields.serialize_field("lapsed_indexes", &self.lapsed_indexes)?;
-        if self.row_key.is_some() {
+        if is_of_level_7 {
             fields.serialize_field("row_key", &self.row_key)?;
+            fields.serialize_field("taken", &self.taken)?;
+            fields.serialize_field("rule_checked_by", &self.rule_checked_by)?;
         }
         fields.end()
     }

@@ -186,6 +186,10 @@ impl Writer<'_> {
         if (!are_ready || evaluation.shared_indexes.is_some()) && !is_repair && codec::is_revised() {
             self.await_unique(evaluation, entries, &before, are_ready)?;
         }
+        // An entry that stays is not written, but the deletion of its range would take the row.
+        for (key, _) in entries.iter() {
+            evaluation.await_deletion(key)?;
+        }
         let has_end = || entries.values().any(|entry| entry.kind == Kind::End);
         // A row without an annex cannot say when it expires, and its entries must not go without
         // it.
@@ -249,18 +253,14 @@ impl Writer<'_> {
         });
         let Some((_, entry)) = awaited else { return Ok(()) };
         // A thunk may take any error of a write to mean that the key is taken.
-        Err(evaluation.fail(Abort::Void {
-            index: Some(entry.index.to_owned()),
-            unclaimed: None,
-        }))
+        Err(evaluation.fail(Abort::awaiting(entry.index)))
     }
 
-    /// Keeps the entries of those indexes that the catalog has. So a node whose program adds an
-    /// index writes the same as the others, until all have that program. Returns whether those
-    /// indexes are all ready.
+    /// Keeps the entries of those indexes that the catalog has, and returns whether those are all
+    /// ready.
     fn keep_maintained(
         &self,
-        evaluation: &Evaluation<'_>,
+        evaluation: &mut Evaluation<'_>,
         entries: &mut IndexEntries,
         before: &Before<'_>,
     ) -> Result<bool, Abort> {
@@ -297,7 +297,16 @@ impl Writer<'_> {
         }
         // All entries are in declared indexes, and as a rule all of those are maintained.
         if self.declared.is_empty() || maintained.len() < self.declared.len() {
-            entries.retain(|entry| maintained.iter().any(|state| entry.is_in(&state.name)));
+            let is_maintained = |entry: &Entry| maintained.iter().any(|state| entry.is_in(&state.name));
+            // A restore has brought an older catalog, and the nodes are about to declare the index.
+            if let Some(manifest) = evaluation.manifest.filter(|_| evaluation.is_marked)
+                && let Some(entry) = entries.values().find(|entry| {
+                    entry.kind == Kind::Unique && !is_maintained(entry) && manifest.indexes.contains_key(entry.index)
+                })
+            {
+                return Err(evaluation.fail(Abort::awaiting(entry.index)));
+            }
+            entries.retain(is_maintained);
         }
         Ok(maintained.iter().all(|state| state.is_ready))
     }

@@ -80,6 +80,11 @@ impl<'a> Metered<'a> {
         self.cost
     }
 
+    /// Takes back what was counted since the cost was `before`.
+    pub(super) fn refund(&mut self, before: u64) {
+        self.cost = before;
+    }
+
     /// Counts `bytes` more touched bytes. If there are now too many, it returns
     /// [`Abort::TooCostly`], and so does every later call.
     #[inline]

@@ -5,15 +5,14 @@
 
 mod checks;
 mod lineage;
+mod locks;
+mod random;
 mod raw;
+mod registered;
 
 use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
-
-use rand::{Rng, SeedableRng};
-use rand_xoshiro::Xoshiro256PlusPlus;
-use uuid::Uuid;
 
 use self::raw::Writer;
 use super::access::{Access, Touch};
@@ -21,6 +20,7 @@ use super::cost::Metered;
 use super::invocation::Invocation;
 use super::live::is_hidden;
 use super::protected;
+use super::registry::Manifest;
 use super::unwind::catch;
 use super::view::Portion;
 use super::writes::Writes;
@@ -29,7 +29,7 @@ use crate::codec::{self, DecodeError, EncodeError};
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Direction, INDEXES_PREFIX, Key, KeyRange, Value};
 use crate::limits::{ACCESS_COST, CALLS_NESTED_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use crate::record::Rules;
+use crate::record::{Rules, Seed};
 use crate::table::recent::Recent;
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, ThunkId, Versioned};
@@ -46,6 +46,11 @@ pub struct Evaluation<'a> {
     access: Access<'a>,
     rules: Rules,
     pub(crate) is_marked: bool,
+    /// What the program may use; `None` for Plimsoll's own thunks, and before level 7.
+    pub(crate) manifest: Option<&'a Manifest>,
+    locks: Option<Box<locks::Locks>>,
+    /// The thunk of the record, and the one that runs at the moment.
+    submitted: &'a ThunkId,
     thunk: ThunkId,
     id: TransactionId,
     now: Timestamp,
@@ -58,7 +63,8 @@ pub struct Evaluation<'a> {
     /// What nested thunks have overwritten, in order, so that it can be restored: the key, and the
     /// earlier write of this transaction if there was one.
     undo: Vec<(Key, Option<Option<Value>>)>,
-    rng: Option<Xoshiro256PlusPlus>,
+    seed: Option<&'a Seed>,
+    draws: Option<Box<random::Draws>>,
     /// How many jobs were scheduled so far.
     jobs: u32,
     lineage: Option<Box<lineage::Lineage>>,
@@ -86,12 +92,15 @@ pub struct Evaluation<'a> {
 impl<'a> Evaluation<'a> {
     /// The context of an invocation, over the snapshot just below its timestamp.
     #[inline]
-    pub(super) fn of(invocation: &Invocation<'_>, access: Access<'a>, view: Metered<'a>) -> Self {
+    pub(super) fn of(invocation: &Invocation<'a>, access: Access<'a>, view: Metered<'a>) -> Self {
         Self {
             view,
             access,
             rules: invocation.rules,
             is_marked: invocation.is_marked,
+            manifest: None,
+            locks: None,
+            submitted: invocation.thunk,
             thunk: invocation.thunk.clone(),
             id: invocation.id,
             now: invocation.now,
@@ -99,7 +108,8 @@ impl<'a> Evaluation<'a> {
             writes: Writes::default(),
             calls: 0,
             undo: Vec::new(),
-            rng: None,
+            seed: invocation.seed,
+            draws: None,
             jobs: 0,
             lineage: None,
             near: OnceCell::new(),
@@ -144,32 +154,6 @@ impl<'a> Evaluation<'a> {
     /// The transaction's id, as its caller knows it.
     pub fn id(&self) -> TransactionId {
         self.id
-    }
-
-    /// A random generator that is seeded by the transaction's id. It gives the same numbers on
-    /// every replica, in the order in which the thunk draws them. A nested thunk continues the
-    /// sequence of the outer one. If the nested thunk is rolled back, its numbers are not drawn
-    /// again.
-    ///
-    /// The traits with its methods are in the prelude: [`RngExt`](super::RngExt) has
-    /// `random_range`, for example.
-    ///
-    /// The generator is part of the format: xoshiro256++, with its state filled by SplitMix64 from
-    /// the 64 bits of XXH3 over the id's sixteen bytes, little-endian.
-    pub fn rng(&mut self) -> &mut Xoshiro256PlusPlus {
-        self.rng.get_or_insert_with(|| {
-            let seed = xxhash_rust::xxh3::xxh3_64(&self.id.as_u128().to_le_bytes());
-            Xoshiro256PlusPlus::seed_from_u64(seed)
-        })
-    }
-
-    /// A UUID (version 4) of the next sixteen bytes of [`rng`](Evaluation::rng), for naming what
-    /// the thunk creates. It is no secret: it can be predicted from the transaction's id.
-    /// A query has no id of its own, so it gets the same UUIDs in every call.
-    pub fn uuid(&mut self) -> Uuid {
-        let mut bytes = [0; 16];
-        self.rng().fill_bytes(&mut bytes);
-        uuid::Builder::from_random_bytes(bytes).into_uuid()
     }
 
     /// The value at `key`, including writes of this transaction. Returns `None` if there is none.
@@ -543,7 +527,7 @@ impl<'a> Evaluation<'a> {
     }
 
     /// Fails unless this is an open transaction, or the dry run of one.
-    pub(super) fn check_open(&mut self, doing: &str) -> Result<(), Abort> {
+    pub(crate) fn check_open(&mut self, doing: &str) -> Result<(), Abort> {
         if !self.is_bare() && !matches!(self.access, Access::Declared(_)) {
             return Ok(());
         }
@@ -587,6 +571,14 @@ impl<'a> Evaluation<'a> {
         self.view.cost()
     }
 
+    /// Does something whose cost does not count afterwards.
+    pub(crate) fn free_of_charge<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
+        let before = self.cost();
+        let result = work(self);
+        self.view.refund(before);
+        result
+    }
+
     /// Counts `bytes` more touched bytes. If there are too many, it returns an error, and the
     /// transaction aborts whatever the thunk returns.
     #[inline]
@@ -607,7 +599,24 @@ impl<'a> Evaluation<'a> {
         if writer != Writer::Table {
             self.check_raw_write(writer, key)?;
         }
+        if value.is_some() {
+            self.await_deletion(key.as_bytes())?;
+        }
         self.write_unchecked(key, value)
+    }
+
+    /// Makes the call wait if `delete_later` has yet to pass this key, and would delete its value.
+    #[inline]
+    pub(crate) fn await_deletion(&mut self, key: &[u8]) -> Result<(), Abort> {
+        if self.rules < Rules::Level7 || self.is_privileged || self.recent.get_mut().has_no_deletions {
+            return Ok(());
+        }
+        crate::table::deletion::await_pass(self, key).map_err(|abort| self.fail(abort))
+    }
+
+    /// A row of the catalog as it was before this transaction, at no cost.
+    pub(crate) fn stored_catalog(&self, key: &Key) -> Option<Value> {
+        self.view.view.catalog(key)
     }
 
     /// Does something with or without the right to write protected keys.

@@ -4,7 +4,7 @@ use super::Keys;
 use super::job::Run;
 use crate::id::TransactionId;
 use crate::key::Value;
-use crate::record::Rules;
+use crate::record::{Rules, Seed};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{ThunkId, Transaction};
 
@@ -26,6 +26,9 @@ pub(super) struct Invocation<'a> {
     pub(super) is_marked: bool,
     /// Whether the result may be thrown away, so that this does not count as a call of the thunk.
     pub(super) is_tentative: bool,
+    pub(super) seed: Option<&'a Seed>,
+    /// How many more times the thunk is run, to compare its effects.
+    pub(super) repetitions: u8,
 }
 
 impl<'a> Invocation<'a> {
@@ -48,6 +51,8 @@ impl<'a> Invocation<'a> {
             next_batch,
             is_marked: transaction.header.build.is_some(),
             is_tentative: false,
+            seed: transaction.header.seed.as_deref(),
+            repetitions: transaction.header.repetitions,
         }
     }
 

@@ -143,7 +143,7 @@ impl Meter {
     pub fn count(&self, abort: Option<&Abort>, cost: u64) {
         if let Some(abort) = abort {
             // Such a call is made again, and its caller sees nothing of this run.
-            if matches!(abort, Abort::Void { .. }) {
+            if abort.is_void() {
                 return;
             }
             self.counts.aborts.fetch_add(1, Relaxed);
@@ -176,6 +176,13 @@ impl Meter {
         } else {
             EVALUATION_COST_MAX
         }
+    }
+
+    /// How long a run takes on average; `None` before the first one.
+    pub fn mean_time(&self) -> Option<Duration> {
+        let nanos = self.counts.nanos.load(Relaxed);
+        let mean = nanos.checked_div(self.counts.runs.load(Relaxed))?;
+        Some(Duration::from_nanos(mean))
     }
 
     pub fn add_subscribers(&self, change: i64) {

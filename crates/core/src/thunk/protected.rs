@@ -1,19 +1,20 @@
 //! The keys that all may read and only Plimsoll writes: its catalog, schedule and restore marker.
 
 use super::job::OWN_PREFIX;
-use crate::key::{INDEXES_PREFIX, Key, KeyRange};
+use crate::key::{DELETIONS, INDEXES_PREFIX, Key, KeyRange, TABLES_PREFIX};
 use crate::transaction::ThunkId;
 
 /// The key that a database has while a backup is restored into it.
 pub(super) const RESTORING: &str = "plimsoll.restoring";
 
 /// The tables of the catalog.
-const COPIED_TABLES: [&[u8]; 2] = [b"~plimsoll.tables\0", INDEXES_PREFIX];
+const COPIED_TABLES: [&[u8]; 4] = [TABLES_PREFIX, INDEXES_PREFIX, DELETIONS, b"~plimsoll.registered\0"];
 
 /// Whether every group keeps a copy of this key, since it reads it without a declaration.
 pub fn is_copied(key: &Key) -> bool {
     let key = key.as_bytes();
-    COPIED_TABLES.iter().any(|table| key.starts_with(table)) || key == RESTORING.as_bytes()
+    let is_of_catalog = || COPIED_TABLES.iter().any(|table| key.starts_with(table));
+    key.starts_with(OWN_PREFIX.as_bytes()) && is_of_catalog() || key == RESTORING.as_bytes()
 }
 
 /// Whether only Plimsoll's own thunks may write this key, which everybody may read.

@@ -13,13 +13,13 @@ use super::live::Live;
 use super::schema::probe::Probed;
 use super::unwind::catch;
 use super::view::{Portion, View};
-use super::{Evaluation, Thunk};
+use super::{Evaluation, Registry, Thunk};
 use crate::codec;
 use crate::codec::EncodeError;
 use crate::id::TransactionId;
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::RECORD_BYTES_MAX;
-use crate::record::{Rules, Submitted};
+use crate::record::{Rules, Seed, Submitted};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction, Versioned};
 
@@ -104,7 +104,7 @@ pub struct Queried<O = Value> {
 impl<O> Queried<O> {
     /// Runs `function` over the snapshot `at`, for at most `cost_max`. Also returns its cost.
     pub fn run(
-        (thunk, build): (&ThunkId, Option<Build>),
+        (thunk, registry, seed): (&ThunkId, &Registry, Option<&Seed>),
         (at, stored): (Hlc, &dyn View),
         cost_max: u64,
         function: impl FnOnce(&mut Evaluation<'_>) -> Result<O, Abort>,
@@ -121,12 +121,14 @@ impl<O> Queried<O> {
             next_batch: None,
             is_marked: true,
             is_tentative: false,
+            seed,
+            repetitions: 0,
         };
         let basis = RefCell::new(Basis {
             at,
             read: Footprint::new(),
             until: Hlc::MAX,
-            build,
+            build: registry.build(),
         });
         let view = Recorded {
             live: Live { stored, now: at, rules },
@@ -135,6 +137,8 @@ impl<O> Queried<O> {
         let mut metered = Metered::new(&view, 0);
         metered.limit = cost_max;
         let mut evaluation = Evaluation::of(&invocation, Access::Reading, metered);
+        evaluation.manifest = registry.manifest();
+        evaluation.await_migrations();
         let result = catch(|| function(&mut evaluation)).unwrap_or_else(|message| {
             Err(Abort::Panicked {
                 thunk: thunk.clone(),

@@ -5,6 +5,7 @@ mod code;
 mod destination;
 mod internal;
 mod list;
+mod manifest;
 mod meters;
 mod queries;
 mod switch;
@@ -13,6 +14,7 @@ mod terms;
 
 pub(crate) use destination::Destination;
 pub use list::ThunkList;
+pub(crate) use manifest::Manifest;
 pub(crate) use tables::Maintenance;
 
 use std::any::{Any, TypeId};
@@ -30,7 +32,7 @@ use super::cost::{Effects, Metered};
 use super::invocation::Invocation;
 use super::live::Live;
 use super::meter::{Clock, Meter};
-use super::twice;
+use super::repetition;
 use super::unwind::catch;
 use super::{Evaluation, Level, Order, Refuse, Reserve, Resolve, Thunk, View, register_builtins};
 use crate::codec::{self, DecodeError, Dialect};
@@ -43,7 +45,7 @@ use crate::time::Timestamp;
 use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction, hash_of_name};
 
 use code::{Code, CodeOf, Types};
-use meters::Function;
+use meters::{Function, Owner};
 
 /// The prefix of the names of Plimsoll's own thunks. No other thunk may use it.
 pub const RESERVED_PREFIX: &str = "plimsoll.";
@@ -57,6 +59,10 @@ pub struct Registry {
     queries: BTreeMap<ThunkId, Function>,
     clock: Option<Clock>,
     evaluates_twice: bool,
+    /// Whether the calls that this node admits may ask for repetitions.
+    has_probation: bool,
+    /// `None` until the registry is sealed.
+    manifest: Option<Arc<Manifest>>,
     /// The layout of a database with groups, of which only handles make use.
     layout: Option<Arc<dyn Any + Send + Sync>>,
     /// Whether any thunk is internal. Otherwise admission need not look a call's thunk up.
@@ -211,6 +217,8 @@ impl Registry {
             queries: BTreeMap::new(),
             clock: None,
             evaluates_twice: false,
+            has_probation: true,
+            manifest: None,
             layout: None,
             has_internal: false,
             tables: Vec::new(),
@@ -279,9 +287,9 @@ impl Registry {
     /// transaction aborts with [`Abort::NotDeterministic`], which names the thunk and what
     /// differed.
     ///
-    /// This is for development and tests. A deterministic thunk has the same effects with and
-    /// without it, so the members of one cluster may differ in this setting. A thunk that is not
-    /// deterministic makes replicas diverge in either case.
+    /// Without it, only a thunk's first calls and a few later ones are checked. This is for
+    /// development and tests. A deterministic thunk has the same effects with and without it, so
+    /// the members of one cluster may differ in this setting.
     ///
     /// The check does not prove that a thunk is deterministic, because two random results may be
     /// equal. A thunk that panics is not evaluated again, so that the panic is reported once. If a
@@ -436,17 +444,22 @@ impl Registry {
     ) -> Result<Effects, UnknownThunk> {
         let code = self.code(invocation.thunk)?;
         let evaluate = || self.run_code(code, invocation, access.clone(), view).0;
-        let effects = evaluate();
+        let mut effects = evaluate();
+        if self.evaluates_twice {
+            // Without the codec's shortcuts, so that it checks those too.
+            let _general = codec::without_shortcuts();
+            effects = repetition::agreed(invocation.thunk, effects, evaluate);
+        }
+        if invocation.repetitions > 0 {
+            effects = repetition::on_probation(invocation, (view, self.clock), effects, &evaluate);
+        }
         if let Some(meter) = &code.meter
             && !invocation.is_tentative
             && !view.is_abandoned()
         {
             meter.count(effects.abort(), effects.cost);
         }
-        Ok(match self.evaluates_twice {
-            false => effects,
-            true => twice::agreed(invocation.thunk, effects, evaluate),
-        })
+        Ok(effects)
     }
 
     fn run_code(
@@ -457,12 +470,18 @@ impl Registry {
         view: &dyn View,
     ) -> (Effects, Footprint) {
         let _timer = code.meter.as_deref().and_then(Meter::start);
-        run_once(invocation, access, view, &|evaluation| {
+        let manifest = self.manifest.as_deref().filter(|_| code.owner != Owner::Plimsoll);
+        run_once(invocation, (access, manifest), view, &|evaluation| {
             evaluation.shared_indexes.clone_from(&self.shared_indexes);
-            match invocation.next_batch.zip(invocation.run) {
+            if code.owner == Owner::Program {
+                evaluation.await_migrations();
+            }
+            let result = match invocation.next_batch.zip(invocation.run) {
                 Some((next, run)) => code.evaluate(&evaluation.begin_batch(run, invocation.thunk, next)?, evaluation),
                 None => code.evaluate(invocation.arguments, evaluation),
-            }
+            };
+            code.note_draws(evaluation);
+            result
         })
     }
 
@@ -573,7 +592,7 @@ impl Registry {
         now: Timestamp,
         view: &dyn View,
     ) -> Result<(Effects, Footprint), UnknownThunk> {
-        if let Some(queried) = self.run_query(&transaction.call, (now.hlc, view)) {
+        if let Some(queried) = self.run_query(transaction, (now.hlc, view)) {
             return Ok(queried.into_effects());
         }
         let (call, footprint) = (&transaction.call, &transaction.footprint);
@@ -616,6 +635,15 @@ impl Registry {
     pub fn without(mut self, is_removed: impl Fn(&ThunkId) -> bool) -> Self {
         self.thunks.retain(|thunk, _| !is_removed(thunk));
         self
+    }
+
+    /// Keeps this node from asking for repetitions of the calls that it admits.
+    pub fn end_probation(&mut self) {
+        self.has_probation = false;
+    }
+
+    pub fn has_probation(&self) -> bool {
+        self.has_probation
     }
 
     /// Like [`finds_keys`](Self::finds_keys), but `None` for a thunk that is not registered.
@@ -671,7 +699,7 @@ fn check_name(name: &str) -> Result<(), RegistryError> {
 
 fn run_once(
     invocation: &Invocation<'_>,
-    access: Access<'_>,
+    (access, manifest): (Access<'_>, Option<&Manifest>),
     view: &dyn View,
     run: &dyn Fn(&mut Evaluation<'_>) -> Result<Value, Abort>,
 ) -> (Effects, Footprint) {
@@ -679,6 +707,9 @@ fn run_once(
     let _inexact = (invocation.rules < Rules::Level4).then(codec::inexactly);
     let _rules = (invocation.rules < Rules::LATEST).then(|| codec::under(invocation.rules));
     let mut evaluation = Evaluation::of(invocation, access, Metered::new(view, invocation.cost));
+    if invocation.rules >= Rules::Level7 {
+        evaluation.manifest = manifest;
+    }
     let evaluate = || {
         if let (Some(run), None) = (invocation.run, invocation.next_batch) {
             evaluation.begin_run(run, invocation.thunk, invocation.arguments)?;

@@ -15,6 +15,7 @@ use super::{Evaluation, Thunk};
 use crate::codec::{self, EncodeError};
 use crate::key::{Key, Value};
 use crate::limits::JOB_ARGUMENTS_BYTES_MAX;
+use crate::names::type_name;
 use crate::record::Rules;
 use crate::time::Hlc;
 use crate::transaction::{Abort, ThunkId};
@@ -26,15 +27,16 @@ const POSTPONED_BY: (Duration, Duration) = (Duration::from_secs(1), Duration::fr
 impl Evaluation<'_> {
     /// Schedules `thunk` as a transaction of its own, at `at` or as soon as possible after it. The
     /// job exists only if this transaction commits. It then takes effect once, unless it aborts or
-    /// is [cancelled](Evaluation::cancel). If its thunk is not registered, the job waits for a
-    /// program that has it, and the nodes log a warning.
+    /// is [cancelled](Evaluation::cancel).
     ///
     /// # Errors
     ///
-    /// This transaction is not [open](Thunk::FINDS_KEYS), or the encoded thunk has more than
-    /// [`JOB_ARGUMENTS_BYTES_MAX`] bytes.
+    /// The program has not registered the thunk, this transaction is not
+    /// [open](Thunk::FINDS_KEYS), or the encoded thunk has more than [`JOB_ARGUMENTS_BYTES_MAX`]
+    /// bytes.
     pub fn schedule<T: Thunk>(&mut self, at: Hlc, thunk: &T) -> Result<JobId, Abort> {
         self.check_open("schedules a job")?;
+        self.check_schedulable(&ThunkId::of::<T>(), type_name::<T>)?;
         let job = job_of(ThunkId::of::<T>(), thunk, at, None)?;
         let id = self.next_job_id(&job.name, &job.arguments);
         self.put_job(id, &job)?;
@@ -89,6 +91,7 @@ impl Evaluation<'_> {
         thunk: &T,
     ) -> Result<JobId, Abort> {
         self.check_open("schedules a job")?;
+        self.check_schedulable(&ThunkId::of::<T>(), type_name::<T>)?;
         if period < Duration::from_millis(1) {
             let text = format!("the job {name:?} has a period of {period:?}, but the shortest is 1ms");
             return Err(Abort::Malformed(text));
@@ -124,7 +127,7 @@ impl Evaluation<'_> {
         at: Hlc,
         (thunk, arguments): (ThunkId, &T),
     ) -> Result<(), Abort> {
-        self.cancel(id)?;
+        self.unschedule(id)?;
         self.put_job(id, &job_of(thunk, arguments, at, None)?)
     }
 
@@ -135,6 +138,12 @@ impl Evaluation<'_> {
     ///
     /// This transaction is not [open](Thunk::FINDS_KEYS).
     pub fn cancel(&mut self, id: JobId) -> Result<bool, Abort> {
+        let was_waiting = self.unschedule(id)?;
+        crate::table::deletion::release(self, id)?;
+        Ok(was_waiting)
+    }
+
+    fn unschedule(&mut self, id: JobId) -> Result<bool, Abort> {
         self.check_open("cancels a job")?;
         if self.get(&id.failure_key())?.is_some() {
             self.write_own(&id.failure_key(), None)?;
@@ -235,7 +244,7 @@ impl Evaluation<'_> {
         job.map_or(Ok(()), |job| self.put_job(id, &job))
     }
 
-    pub(super) fn write_own(&mut self, key: &Key, value: Option<Value>) -> Result<(), Abort> {
+    pub(crate) fn write_own(&mut self, key: &Key, value: Option<Value>) -> Result<(), Abort> {
         self.with_privilege(true, |this| match value {
             Some(value) => this.put(key, value),
             None => this.delete(key),

@@ -42,6 +42,7 @@ use super::worker::Worker;
 use crate::legacy::origin::Origin;
 use crate::replica::ReplicaState;
 use plimsoll_core::id::{GroupId, RequestId};
+use plimsoll_core::record::Seed;
 use plimsoll_core::thunk::build::Build;
 use plimsoll_core::thunk::{Level, Registry};
 use plimsoll_core::time::{Hlc, Monotonic, Now};
@@ -79,7 +80,7 @@ impl<C: Caller> Engine<C> {
         policy: Policy,
         gate: Arc<Gate>,
     ) -> Self {
-        let genesis = config.genesis;
+        let (genesis, seed) = (config.genesis, config.seed);
         let found = restart.map(|found| (found.now, found.recovered.highest_record()));
         let (started_at, highest_record) = found.unwrap_or((Monotonic(0), Hlc::ZERO));
         let (host, root) = match shape {
@@ -93,7 +94,7 @@ impl<C: Caller> Engine<C> {
             out: HostEffects::default(),
             callers: Callers::new(gate),
             log: Durability::new(policy.prune_bytes),
-            admission: Admission::new(),
+            admission: Admission::new(seed),
             evaluation: Evaluation::default(),
             reads: Reads::new(),
             jobs: Jobs::default(),
@@ -130,6 +131,12 @@ impl<C: Caller> Engine<C> {
     /// Uses the level of this release from the start. Every replica must be in this process.
     pub fn assume_current_level(&mut self) {
         self.cx.findings.raise_to(Level::CURRENT);
+    }
+
+    /// Sets the secret from which the random numbers of thunks follow. Without one they follow from
+    /// the seed of the configuration, as a simulation needs.
+    pub fn set_secret(&mut self, secret: [u8; 16]) {
+        self.admission.probation.secret = Seed(secret);
     }
 
     /// Sets the commit that the replica reports as that of its program.
@@ -385,7 +392,8 @@ impl<C: Caller> Engine<C> {
                 transaction,
                 client,
             } => {
-                let run = dry_run_request(cx, mode, transaction, client);
+                let mut run = dry_run_request(cx, mode, transaction, client);
+                self.admission.probation.seed(&mut run.transaction);
                 // The host only chooses the snapshot.
                 let (request, query) = (callers.wait(cx, Waiting::DryRun(caller, run.into())), Query::default());
                 return Some(protocol::Input::Read { request, mode, query });
@@ -482,10 +490,10 @@ impl<C: Caller> Engine<C> {
         let parts = (&mut self.callers, &self.log);
         self.admission.tend(&self.cx, parts, now, step.effects);
         if let Some((level, raise)) = self.levels.next_raise(&self.cx, now) {
-            self.submit(Waiting::Raise(level), raise);
+            self.submit(step, Waiting::Raise(level), raise);
         }
         if let Some(raise) = self.homes.tend(&self.cx, now, step.effects) {
-            self.submit(Waiting::Homes, raise);
+            self.submit(step, Waiting::Homes, raise);
         }
         let own = Own {
             admission: &self.admission,
@@ -496,7 +504,7 @@ impl<C: Caller> Engine<C> {
         if let Some(proposals) = self.deploys.tend(&mut self.cx, own, now, step.effects) {
             match proposals.switch {
                 Some(SwitchStep::Place(sets)) => self.place(step, Waiting::Rules, sets),
-                Some(SwitchStep::Submit(switch)) => self.submit(Waiting::Switch, switch),
+                Some(SwitchStep::Submit(switch)) => self.submit(step, Waiting::Switch, switch),
                 None => {}
             }
             if let Some(change) = proposals.voiding {
@@ -639,6 +647,7 @@ impl<C: Caller> Engine<C> {
         if let Some(thunk) = self.admission.claiming.on_reply(request, &reply) {
             return self.deploys.builds.count_miss(thunk);
         }
+        self.admission.probation.on_reply(&reply);
         match self.callers.take(request) {
             Some(Waiting::Submit(caller, ticket, since)) => {
                 let reply = self.deploys.builds.unless_void(reply, node, since);

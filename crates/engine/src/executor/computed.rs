@@ -123,7 +123,7 @@ impl Computed {
     }
 
     pub(crate) fn of_effects(at: Timestamp, transaction: &Transaction, effects: Effects) -> Self {
-        let takes_id = !matches!(effects.outcome, Outcome::Aborted(Abort::Void { .. }));
+        let takes_id = !effects.outcome.is_void();
         Self {
             writes: effects.writes,
             first_of: takes_id.then(|| transaction.content()),

@@ -285,8 +285,9 @@ impl Step<'_> {
 
 /// Whether another record of the same transaction would show as a repetition of this one.
 fn is_kept(ended: &Settlement) -> bool {
-    !matches!(
+    let is_refused = matches!(
         ended.outcome,
-        Outcome::Aborted(Abort::Expired { .. } | Abort::FromFuture { .. } | Abort::IdTaken { .. } | Abort::Void { .. })
-    )
+        Outcome::Aborted(Abort::Expired { .. } | Abort::FromFuture { .. } | Abort::IdTaken { .. })
+    );
+    !is_refused && !ended.outcome.is_void()
 }

@@ -1,6 +1,6 @@
-//! The catalog's lists of indexes and the list of reservations, as the last reads have found them.
+//! The catalog's rows and the list of reservations, as the last reads have found them.
 //!
-//! Every transaction that writes a row reads one or both. They seldom change, so they are not among
+//! Every transaction that writes a row reads some of them. They seldom change, so they are not among
 //! the hot rows, and often they do not exist: each read would ask all layers and sorted runs.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,7 +9,7 @@ use ahash::RandomState;
 use indexmap::IndexMap;
 
 use plimsoll_core::groups::keys::original_bytes;
-use plimsoll_core::key::{INDEXES_PREFIX, Key, RESERVATIONS};
+use plimsoll_core::key::{DELETIONS, INDEXES_PREFIX, Key, RESERVATIONS, TABLES_PREFIX};
 use plimsoll_core::time::Timestamp;
 use plimsoll_core::transaction::Versioned;
 
@@ -35,7 +35,7 @@ pub(super) fn is_listed(key: &Key) -> bool {
 
 fn is_of_list(key: &Key) -> bool {
     let bytes = original_bytes(key).unwrap_or(key.as_bytes());
-    bytes.starts_with(INDEXES_PREFIX) || bytes == RESERVATIONS
+    bytes.starts_with(INDEXES_PREFIX) || bytes == RESERVATIONS || bytes == DELETIONS || bytes.starts_with(TABLES_PREFIX)
 }
 
 impl CatalogRows {

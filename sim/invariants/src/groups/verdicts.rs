@@ -18,6 +18,7 @@ fn was_run(settlement: &Settlement) -> bool {
                 | Abort::FromFuture { .. }
                 | Abort::IdTaken { .. }
                 | Abort::Void { .. }
+                | Abort::Unseeded { .. }
         )
     );
     settlement.effective == settlement.record && !is_unrun

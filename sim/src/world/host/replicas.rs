@@ -112,7 +112,7 @@ impl Host {
             }
         };
         // A void record leaves no trace, like one that a decree has cut off.
-        let counts = |settlement: &&Settlement| !matches!(settlement.outcome, Outcome::Aborted(Abort::Void { .. }));
+        let counts = |settlement: &&Settlement| !settlement.outcome.is_void();
         let Report::News { news, .. } = report else { return };
         for (group, news) in news {
             if let (GroupId::ROOT, News::Node(Input::Evaluated(evaluated))) = (*group, news) {

@@ -139,7 +139,8 @@ fn note_own(batch: &Batch, noted: Option<&Noted>) {
     if let Some(noted) = noted {
         let all = batch.records.iter().map(|(at, record)| (*at, &record.transaction));
         let own = all.filter(|(_, one)| {
-            let is_marked = one.header.content.is_some() || !one.header.placement.is_empty();
+            let header = &one.header;
+            let is_marked = header.content.is_some() || !header.placement.is_empty() || header.seed.is_some();
             crate::world::is_of_nodes(one) || is_marked || one.footprint.reads.last().is_some_and(Key::is_system)
         });
         // A record that is skipped comes again without its thunk.

@@ -12,6 +12,9 @@ impl Evaluation<'_> {
     pub(super) fn check(&mut self, touch: Touch<'_>) -> Result<(), Abort> {
         let key = touch.key();
         self.near.get_or_init(|| self.view.view.owner(key));
+        if self.locks.is_some() {
+            self.meet_locks(key)?;
+        }
         let is_plainly_allowed = takes_shortcuts()
             && key.len() <= KEY_BYTES_MAX
             && match &self.access {

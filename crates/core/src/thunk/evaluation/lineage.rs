@@ -15,6 +15,7 @@ use crate::thunk::job::{JobId, Run};
 use crate::time::Hlc;
 
 /// The job or action on whose behalf a transaction runs.
+#[derive(Clone)]
 pub(super) struct Lineage {
     parent: JobId,
     /// Tells the runs of a recurring job apart.
@@ -57,6 +58,11 @@ impl Evaluation<'_> {
         if let Some(lineage) = &mut self.lineage {
             lineage.next_batch = Some(due);
         }
+    }
+
+    /// The job or action on whose behalf this transaction runs.
+    pub(crate) fn parent(&self) -> Option<JobId> {
+        Some(self.lineage.as_ref()?.parent)
     }
 
     /// The run that may be under way already for the next batch of this job.

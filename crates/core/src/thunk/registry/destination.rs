@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use super::{RESERVED_PREFIX, Registry, run_once};
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Direction, Key, KeyRange, Value};
-use crate::record::Rules;
+use crate::record::{Rules, Seed};
 use crate::thunk::access::Access;
 use crate::thunk::invocation::Invocation;
 use crate::thunk::unwind::catch;
@@ -66,12 +66,14 @@ impl Registry {
             run: None,
             next_batch: None,
             is_marked: false,
+            seed: Some(&Seed([0; 16])),
+            repetitions: 0,
         };
         // The probe finds every key outside the group, so the first access returns an error. A
         // thunk may unwrap that.
         if cfg!(panic = "unwind") {
             let access = Access::Within(&[KeyRange::from(Key::default())], Some(GroupId::FIRST));
-            run_once(&invocation, access, &probe, &|evaluation| {
+            run_once(&invocation, (access, None), &probe, &|evaluation| {
                 evaluation.shared_indexes.clone_from(&self.shared_indexes);
                 catch(|| code.evaluate(arguments, evaluation)).unwrap_or_else(|message| {
                     code.unwraps.fetch_or(probe.first.get().is_some(), Ordering::Relaxed);

@@ -3,18 +3,45 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use super::{Code, RESERVED_PREFIX, Registry};
+use crate::thunk::Evaluation;
 use crate::thunk::coldness::Coldness;
 use crate::thunk::cost::Effects;
+use crate::thunk::job::{ACTION_PREFIX, MAINTENANCE_PREFIX};
 use crate::thunk::meter::{Clock, Figures, Meter};
 use crate::transaction::ThunkId;
+
+/// Whose code a function runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Owner {
+    Plimsoll,
+    /// The program's, as a part of the builds and migrations of a table.
+    Table,
+    Program,
+}
+
+impl Owner {
+    fn of(id: &ThunkId) -> Self {
+        if id.name.starts_with(MAINTENANCE_PREFIX) {
+            Self::Table
+        } else if id.name.starts_with(ACTION_PREFIX) || !id.name.starts_with(RESERVED_PREFIX) {
+            Self::Program
+        } else {
+            Self::Plimsoll
+        }
+    }
+}
 
 /// A registered thunk or query.
 #[derive(Clone)]
 pub(in crate::thunk) struct Function {
     code: Arc<dyn Code>,
+    pub(super) owner: Owner,
+    /// Whether it has drawn random numbers in this process.
+    draws: Arc<AtomicBool>,
     /// `None` for Plimsoll's own thunks, and in a registry without a clock.
     pub(super) meter: Option<Arc<Meter>>,
     /// Whether only thunks, jobs and actions may call it.
@@ -32,9 +59,18 @@ impl Function {
         Self {
             is_internal: code.is_internal(),
             code,
+            owner: Owner::of(id),
+            draws: Arc::default(),
             meter,
             coldness: Arc::default(),
             unwraps: Arc::default(),
+        }
+    }
+
+    #[inline]
+    pub(super) fn note_draws(&self, evaluation: &Evaluation<'_>) {
+        if evaluation.has_drawn() && !self.draws.load(Ordering::Relaxed) {
+            self.draws.store(true, Ordering::Relaxed);
         }
     }
 }
@@ -64,6 +100,16 @@ impl Registry {
     pub fn figures(&self) -> Vec<Figures> {
         let all = self.thunks.values().chain(self.queries.values());
         all.filter_map(|function| function.meter.as_ref()?.figures()).collect()
+    }
+
+    /// Whether this process has seen the thunk draw random numbers.
+    pub fn has_drawn(&self, thunk: &ThunkId) -> bool {
+        self.find(thunk).is_some_and(|code| code.draws.load(Ordering::Relaxed))
+    }
+
+    /// How long a run of the thunk takes in this process, if that is known.
+    pub fn mean_time(&self, thunk: &ThunkId) -> Option<Duration> {
+        self.find(thunk)?.meter.as_ref()?.mean_time()
     }
 
     /// What is measured of a query; `None` if there is no such query.

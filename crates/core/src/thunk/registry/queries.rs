@@ -5,14 +5,13 @@ use std::sync::Arc;
 use super::{Code, CodeOf, Function, RESERVED_PREFIX, Registry, RegistryError, arguments, check_name};
 use crate::codec::call::always_reads_back;
 use crate::limits::QUERY_COST_MAX;
-use crate::record::Submitted;
 use crate::thunk::Evaluation;
 use crate::thunk::meter::Meter;
 use crate::thunk::query::{AsThunk, Queried, QueryFn, query_id};
 use crate::thunk::unwind::catch;
 use crate::thunk::view::View;
 use crate::time::Hlc;
-use crate::transaction::ThunkId;
+use crate::transaction::{ThunkId, Transaction};
 
 impl Registry {
     /// Adds a query function.
@@ -50,13 +49,14 @@ impl Registry {
     }
 
     /// Runs a call, if it is one of a query.
-    pub(crate) fn run_query(&self, call: &Submitted, snapshot: (Hlc, &dyn View)) -> Option<Queried> {
+    pub(crate) fn run_query(&self, transaction: &Transaction, snapshot: (Hlc, &dyn View)) -> Option<Queried> {
+        let (call, seed) = (&transaction.call, transaction.header.seed.as_deref());
         let code = self.queries.get(&call.thunk)?;
         let run = |evaluation: &mut Evaluation<'_>| code.evaluate(&call.arguments, evaluation);
         let _timer = code.meter.as_deref().and_then(Meter::start);
         let (run, cost) = code
             .coldness
-            .observe(|| Queried::run((&call.thunk, self.build), snapshot, QUERY_COST_MAX, run));
+            .observe(|| Queried::run((&call.thunk, self, seed), snapshot, QUERY_COST_MAX, run));
         if let Some(meter) = code.meter.as_ref().filter(|_| !snapshot.1.is_abandoned()) {
             meter.count(run.result.as_ref().err(), cost);
         }

@@ -62,7 +62,7 @@ impl Registry {
     ) -> (Effects, Footprint) {
         run_once(
             invocation,
-            access,
+            (access, self.manifest.as_deref()),
             &Live {
                 stored,
                 now: invocation.now.hlc,

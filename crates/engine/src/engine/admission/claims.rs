@@ -278,6 +278,7 @@ impl ClaimedCall {
         // A dry run names no build, since it runs on this node alone.
         tried.header = Header {
             rules: tried.header.rules,
+            seed: tried.header.seed.take(),
             ..Header::default()
         };
         tried.footprint = Footprint::new();

@@ -6,6 +6,7 @@ pub(crate) mod claims;
 mod contention;
 mod fetching;
 pub(crate) mod health;
+pub(crate) mod probation;
 pub(crate) mod relay;
 pub(crate) mod resources;
 pub(crate) mod retries;
@@ -23,6 +24,7 @@ use plimsoll_core::time::{Monotonic, Now};
 use plimsoll_core::transaction::Transaction;
 use plimsoll_protocol::host::HostInput;
 use plimsoll_protocol::{Input, Refusal};
+use probation::Probation;
 use relay::Relay;
 use resources::Resources;
 use retries::Retries;
@@ -34,16 +36,18 @@ pub(crate) struct Admission<C> {
     pub(crate) relay: Relay<C>,
     pub(crate) claiming: Claiming,
     pub(crate) retries: Retries,
+    pub(crate) probation: Probation,
 }
 
 impl<C: Caller> Admission<C> {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         Self {
             resources: Resources::new(Default::default()),
             health: HealthMonitor::default(),
             relay: Relay::new(),
             claiming: Claiming::default(),
             retries: Retries::default(),
+            probation: Probation::new(seed),
         }
     }
 

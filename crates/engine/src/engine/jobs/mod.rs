@@ -80,6 +80,8 @@ pub(crate) struct Jobs {
     /// and the process that submitted it has mostly died of it.
     skipped: VecDeque<Mark>,
     throttle: Throttle,
+    /// How many records were void. Calls that wait for a batch must not slow it down.
+    voided: u64,
     unregistered: Unregistered,
     /// The result of the present call of `tend`.
     steps: Vec<JobStep>,
@@ -100,6 +102,7 @@ impl Jobs {
     /// Notes the skipped ones among the transactions of all nodes.
     pub(crate) fn on_evaluated(&mut self, settlements: &[Settlement]) {
         for settlement in settlements {
+            self.voided += u64::from(settlement.outcome.is_void());
             // The records that delete contributions end as skipped too, and have no time.
             if matches!(settlement.outcome, Outcome::Aborted(Abort::Skipped)) && settlement.id.unix_millis() > 0 {
                 self.note_skipped(settlement.id);
@@ -178,7 +181,8 @@ impl Jobs {
         let time = Hlc::from_unix_millis(time_ms);
         self.began = Some(self.began.map_or(time, |began| began.min(time)));
         if self.open == 0 && self.throttle.is_in_round() {
-            let evaluated = cx.nodes().map(|(_, node)| node.counters().evaluated).sum();
+            let evaluated: u64 = cx.nodes().map(|(_, node)| node.counters().evaluated).sum();
+            let evaluated = evaluated.saturating_sub(self.voided);
             self.throttle
                 .on_round_ended(evaluated, 2 * cx.root.standing_lead(), now.monotonic);
         }
@@ -417,7 +421,8 @@ fn is_own(run: Run, abort: &Abort) -> bool {
     match abort {
         Abort::Stale { keys, .. } => *keys != [run.id.job_key()],
         Abort::Reserved { .. } | Abort::Expired { .. } | Abort::FromFuture { .. } => false,
-        Abort::Cancelled { .. } | Abort::IdTaken { .. } | Abort::Void { index: None, .. } => false,
+        Abort::Cancelled { .. } | Abort::IdTaken { .. } => false,
+        Abort::Void { index: None, .. } | Abort::Unseeded { .. } => false,
         _ => true,
     }
 }

@@ -91,7 +91,7 @@ impl Throttle {
     pub(super) fn on_round_ended(&mut self, evaluated: u64, round_trip: Duration, now: Monotonic) {
         let Some(began) = self.began.take() else { return };
         let (count, lasted) = (std::mem::take(&mut self.chained).len(), now.since(began));
-        let others = (evaluated - std::mem::replace(&mut self.evaluated, evaluated)).saturating_sub(count as u64);
+        let others = evaluated.saturating_sub(std::mem::replace(&mut self.evaluated, evaluated) + count as u64);
         let is_busy = others > IDLE_TRANSACTIONS_MAX;
         let worked = match std::mem::take(&mut self.worked) {
             worked if count > 0 => worked,

@@ -230,8 +230,8 @@ impl LocalReader {
     }
 
     /// Runs a query function on this thread. Returns `None` if this replica cannot, and
-    /// `Some(None)` if it takes too long for that, is likely to wait for the disk, or is not
-    /// registered.
+    /// `Some(None)` if it takes too long for that, is likely to wait for the disk, draws random
+    /// numbers, or is not registered.
     pub fn run_query<Q: QueryFn>(
         &self,
         (mode, registry): (ReadMode, &Registry),
@@ -243,10 +243,10 @@ impl LocalReader {
         };
         let (run, cost) = self.run(mode, |at, view| {
             let _timer = meter.and_then(Meter::start);
-            let run = || Queried::run((&id, None), (at, view), LOCAL_COST_MAX, |db| query.run(db));
+            let run = || Queried::run((&id, registry, None), (at, view), LOCAL_COST_MAX, |db| query.run(db));
             coldness.observe(|| is_active(registry, view, None).then(run))
         })?;
-        if matches!(run.result, Err(Abort::TooCostly { .. })) {
+        if matches!(run.result, Err(Abort::TooCostly { .. } | Abort::Unseeded { .. })) {
             return Some(None);
         }
         meter.inspect(|meter| meter.count(run.result.as_ref().err(), cost));

@@ -99,38 +99,43 @@ impl Builds {
         self.switch_at.map_or(Monotonic::NEVER, |_| self.look_at)
     }
 
-    /// Puts a transaction under the rules of evaluation, and names the build that runs it.
-    pub(crate) fn stamp(&self, cx: &Context, transaction: &mut Transaction) {
+    /// Puts a transaction under the rules of evaluation, and names the build that runs it. Without
+    /// one, each replica would run the program's call with its own code, so that is refused.
+    pub(crate) fn stamp(&self, cx: &Context, transaction: &mut Transaction) -> Result<(), Refusal> {
         stamp(transaction, cx.level());
-        let is_switch = transaction.call.is_switch();
-        let is_bound = is_switch || cx.active.is_some();
-        if let Some(build) = cx.registry.build().or(cx.active_build())
-            && (is_bound || cx.origin.marks_every_call())
-            && (is_switch || transaction.call.is_of_program())
-        {
-            // Separately compiled members that cannot switch each run the call with their own code.
-            let is_named =
-                is_bound || self.switch_at.is_some() || !cx.root.has_mixed_builds() || may_serve_alone(cx, build);
-            let call = &transaction.call;
-            let content = cx.registry.content_by_name(call).unwrap_or_else(|| call.content());
-            transaction.header.build = is_named.then_some(build);
-            transaction.header.content = Some(content);
+        let call = &transaction.call;
+        let Some(build) = cx.registry.build().or(cx.active_build()) else {
+            return Ok(());
+        };
+        if !call.is_switch() && !call.is_of_program() {
+            return Ok(());
         }
+        if cx.active.is_none() && !call.is_switch() {
+            let may_become_active =
+                self.switch_at.is_some() || !cx.root.has_mixed_builds() || may_serve_alone(cx, build);
+            if !may_become_active || !cx.origin.marks_every_call() {
+                return Err(lack_of_build(cx, may_become_active));
+            }
+        }
+        transaction.header.content = Some(cx.registry.content_by_name(call).unwrap_or_else(|| call.content()));
+        transaction.header.build = Some(build);
+        Ok(())
     }
 
     /// The reply to a call that was made at `since`. If it was void, its handle submits it again.
     pub(crate) fn unless_void(&self, reply: Reply, node: NodeId, since: Monotonic) -> Reply {
-        match reply {
+        let abort = match reply {
             Reply::Settled(Settlement {
-                outcome: Outcome::Aborted(Abort::Void { index, .. }),
+                outcome: Outcome::Aborted(abort),
                 ..
-            }) => match index {
-                // A second coordinator may yet issue it.
-                _ if self.forwarded_at >= Some(since) => Reply::Unknown(Doubt::Behind { node }),
-                Some(index) => Reply::Refused(Refusal::IndexBuilding { index }),
-                None => Reply::Refused(Refusal::Behind { node }),
-            },
-            reply => reply,
+            }) if abort.is_void() => abort,
+            reply => return reply,
+        };
+        match abort {
+            // A second coordinator may yet issue it.
+            _ if self.forwarded_at >= Some(since) => Reply::Unknown(Doubt::Behind { node }),
+            Abort::Void { index: Some(index), .. } => Reply::Refused(Refusal::IndexBuilding { index }),
+            _ => Reply::Refused(Refusal::Behind { node }),
         }
     }
 
@@ -371,6 +376,23 @@ fn should_take_over(cx: &Context, takeover: &Takeover, own: Build, now: Monotoni
     };
     let fills_vacancy = takeover.is_due(cx) && (active.is_some() || cx.registry.has_program());
     (outnumbers || fills_vacancy) && cx.can_serve(own, now) && may_declare_tables(cx, cx.id())
+}
+
+/// The refusal of a call before the first switch. Clients of every release wait for it to pass.
+#[cold]
+fn lack_of_build(cx: &Context, may_become_active: bool) -> Refusal {
+    let mut reason = "no build of the program is active yet".to_owned();
+    if !may_become_active {
+        let mut others = cx.root.all_members();
+        others.retain(|member| cx.root.build_of(*member) != cx.registry.build());
+        let others = Vec::from_iter(others.iter().map(ToString::to_string)).join(", ");
+        reason = format!(
+            "{reason}, because this one lacks a member in some group: {others} run another executable, or compute \
+             floating-point functions differently; run the same file on all nodes, or give them one `--build-name` \
+             and, if their processors differ, `--any-processor`"
+        );
+    }
+    Refusal::Unreachable { node: cx.id(), reason }
 }
 
 /// Whether a build can run calls although it has no majority.

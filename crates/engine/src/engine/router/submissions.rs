@@ -15,7 +15,7 @@ use plimsoll_core::id::{GroupId, RequestId};
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::Transaction;
 use plimsoll_protocol::host::HostInput;
-use plimsoll_protocol::{self as protocol, Reply};
+use plimsoll_protocol::{self as protocol, Refusal, Reply};
 
 impl<C: Caller> Engine<C> {
     /// Returns the input that submits a caller's transaction, unless something must come first.
@@ -26,8 +26,11 @@ impl<C: Caller> Engine<C> {
         mut transaction: Transaction,
         partition: Option<u64>,
     ) -> Option<protocol::Input> {
-        self.deploys.builds.stamp(&self.cx, &mut transaction);
         let request = self.callers.wait(&mut self.cx, waiting);
+        if let Err(refusal) = self.stamp(&mut transaction) {
+            self.on_reply(step, request, Reply::Refused(refusal));
+            return None;
+        }
         if !Retries::is_needed(&self.cx, &transaction) {
             return self.enter(request, transaction, partition);
         }
@@ -41,11 +44,21 @@ impl<C: Caller> Engine<C> {
     }
 
     /// Submits a transaction of the engine's own.
-    pub(super) fn submit(&mut self, waiting: Waiting<C>, mut transaction: Transaction) {
-        self.deploys.builds.stamp(&self.cx, &mut transaction);
+    pub(super) fn submit(&mut self, step: &mut Step<'_, C>, waiting: Waiting<C>, mut transaction: Transaction) {
         let request = self.callers.wait(&mut self.cx, waiting);
+        if let Err(refusal) = self.stamp(&mut transaction) {
+            return self.on_reply(step, request, Reply::Refused(refusal));
+        }
         let input = self.enter(request, transaction, None);
         self.cx.inputs.extend(input.map(HostInput::Node));
+    }
+
+    /// Fills in the header of a transaction, apart from its placement.
+    #[inline]
+    fn stamp(&mut self, transaction: &mut Transaction) -> Result<(), Refusal> {
+        self.deploys.builds.stamp(&self.cx, transaction)?;
+        self.admission.probation.stamp(&self.cx.registry, transaction);
+        Ok(())
     }
 
     /// Returns the input that submits a stamped transaction, unless it needs claims first.
@@ -85,7 +98,7 @@ impl<C: Caller> Engine<C> {
         let room = self.admission.resources.disk_room();
         for next in self.jobs.tend(cx, now, room, has_capacity) {
             match next {
-                JobStep::Submit(attempt, transaction) => self.submit(Waiting::Job(attempt), transaction),
+                JobStep::Submit(attempt, transaction) => self.submit(step, Waiting::Job(attempt), transaction),
                 JobStep::Ask(work) => step.emit(Effect::Work(work)),
             }
         }

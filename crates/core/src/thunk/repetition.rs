@@ -1,26 +1,54 @@
-//! Evaluates a thunk twice, to find out whether it is deterministic.
+//! Evaluates a thunk again, to find out whether it is deterministic.
 //!
 //! Two evaluations in one process, over one snapshot and with the same arguments, can differ for
 //! the same reasons as two replicas: a clock, randomness, the order of a hash map, or something
 //! that is remembered from one evaluation to the next. They do not differ where only another
 //! process would, for example because of a setting or the platform. Tests: `tests/thunks/twice.rs`.
 
+use std::time::Duration;
+
 use super::cost::Effects;
+use super::invocation::Invocation;
+use super::meter::Clock;
 use super::shown::shown;
-use crate::codec;
+use super::view::View;
 use crate::key::{Key, Value};
 use crate::transaction::{Abort, Outcome, ThunkId};
+
+/// No repetition begins after so long, since all later transactions may wait. Replicas stop at
+/// different counts, which changes nothing for a deterministic thunk.
+const REPEATED_FOR_MAX: Duration = Duration::from_secs(1);
+
+/// Like [`agreed`], as often as the record asks for.
+#[cold]
+pub(super) fn on_probation(
+    invocation: &Invocation<'_>,
+    (view, clock): (&dyn View, Option<Clock>),
+    mut effects: Effects,
+    again: &dyn Fn() -> Effects,
+) -> Effects {
+    let now = || clock.map_or(Duration::ZERO, |clock| clock());
+    let began = now();
+    for _ in 0..invocation.repetitions {
+        if view.is_abandoned() || now().saturating_sub(began) >= REPEATED_FOR_MAX {
+            break;
+        }
+        effects = agreed(invocation.thunk, effects, again);
+    }
+    effects
+}
 
 /// Returns `first` if another evaluation gives the same effects. Otherwise it returns the abort
 /// that says what differed.
 ///
-/// A thunk that panicked is not evaluated again, so that the panic is reported once. The second
-/// evaluation does without the codec's shortcuts, so that it checks those too.
+/// A thunk that panicked is not evaluated again, so that the panic is reported once.
 pub(super) fn agreed(thunk: &ThunkId, first: Effects, again: impl FnOnce() -> Effects) -> Effects {
-    if matches!(first.outcome, Outcome::Aborted(Abort::Panicked { .. })) {
+    if matches!(
+        first.abort(),
+        Some(Abort::Panicked { .. } | Abort::NotDeterministic { .. })
+    ) {
         return first;
     }
-    let _general = codec::without_shortcuts();
     match difference(&first, &again()) {
         None => first,
         Some(what) => {

@@ -1,0 +1,83 @@
+//! The locks that a migration holds on tables, as one evaluation meets them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Evaluation;
+use crate::key::{Key, Value};
+use crate::table::name_in;
+use crate::thunk::job::OWN_PREFIX;
+use crate::transaction::Abort;
+
+/// What an access to a table has to do with migrations.
+pub(super) enum Locks {
+    /// The call waits if it touches one of these tables or indexes.
+    Awaited(BTreeSet<String>),
+    /// A step of a migration takes whatever it touches.
+    Taken(BTreeSet<String>),
+}
+
+/// What a rehearsal would have done.
+#[derive(PartialEq)]
+pub(crate) struct Rehearsed {
+    pub(crate) has_failed: bool,
+    pub(crate) writes: BTreeMap<Key, Option<Value>>,
+}
+
+impl Evaluation<'_> {
+    /// Makes the call wait if it touches a table that one of the program's migrations has taken.
+    pub(in crate::thunk) fn await_migrations(&mut self) {
+        let Some(manifest) = self.manifest else { return };
+        let mut awaited = BTreeSet::new();
+        for (table, migrations) in &manifest.migrating {
+            crate::table::migration::add_taken(self, table, migrations, &mut awaited);
+        }
+        if !awaited.is_empty() {
+            // A step need not have written an entry yet, but will for other rows.
+            let of_awaited = manifest.indexes.iter().filter(|(_, table)| awaited.contains(**table));
+            let indexes = Vec::from_iter(of_awaited.map(|(index, _)| (*index).to_owned()));
+            awaited.extend(indexes);
+            self.locks = Some(Box::new(Locks::Awaited(awaited)));
+        }
+    }
+
+    #[cold]
+    pub(super) fn meet_locks(&mut self, key: &Key) -> Result<(), Abort> {
+        let Some(table) = name_in(key.as_bytes()).filter(|name| !name.starts_with(OWN_PREFIX)) else {
+            return Ok(());
+        };
+        match self.locks.as_deref_mut() {
+            Some(Locks::Awaited(tables)) if tables.contains(table) => return Err(self.fail(Abort::awaiting(table))),
+            Some(Locks::Taken(tables)) if !tables.contains(table) => drop(tables.insert(table.to_owned())),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Does something, and adds the tables and indexes that it touches to `taken`.
+    pub(crate) fn taking<T>(&mut self, taken: &mut BTreeSet<String>, work: impl FnOnce(&mut Self) -> T) -> T {
+        assert!(self.locks.is_none(), "maintenance waits for no migration");
+        self.locks = Some(Box::new(Locks::Taken(std::mem::take(taken))));
+        let result = work(self);
+        if let Some(Locks::Taken(tables)) = self.locks.take().map(|locks| *locks) {
+            *taken = tables;
+        }
+        result
+    }
+
+    /// Does something, and then undoes its writes, its cost, its draws and any fault.
+    pub(crate) fn rehearse(&mut self, work: impl FnOnce(&mut Self) -> Result<(), Abort>) -> Rehearsed {
+        let (savepoint, calls, jobs) = (self.undo.len(), self.calls, self.jobs);
+        let (fault, draws, lineage) = (self.fault.clone(), self.draws.clone(), self.lineage.clone());
+        let thunk = self.thunk.clone();
+        self.calls = calls + 1;
+        let result = self.free_of_charge(|this| crate::thunk::catch(|| work(this)));
+        let has_failed = !matches!(result, Ok(Ok(()))) || self.fault != fault;
+        let written = self.undo[savepoint..].iter();
+        let writes = written.map(|(key, _)| (key.clone(), self.writes.get(key).cloned().flatten()));
+        let writes = writes.collect();
+        self.roll_back(savepoint);
+        (self.calls, self.jobs, self.thunk) = (calls, jobs, thunk);
+        (self.fault, self.draws, self.lineage) = (fault, draws, lineage);
+        Rehearsed { has_failed, writes }
+    }
+}

@@ -1,0 +1,124 @@
+//! Which calls this node has every replica repeat, and which get a seed for random numbers.
+//!
+//! A thunk that is not deterministic would split the replicas. If they all run it several times,
+//! they all see it differ, and abort it alike. Each judges alone, so with few runs they would
+//! disagree more often than without the check. A dry run would not do, because a poison call would
+//! then crash nodes before it is logged. Tests: `tests/thunks/probation.rs`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use plimsoll_core::record::{Rules, Seed};
+use plimsoll_core::thunk::Registry;
+use plimsoll_core::thunk::job::MAINTENANCE_PREFIX;
+use plimsoll_core::transaction::{Abort, Outcome, ThunkId, Transaction};
+use plimsoll_protocol::Reply;
+
+/// So many calls of a thunk are repeated after a start, and later one in so many.
+const FIRST_CALLS: u64 = 100;
+const SAMPLED_ONE_IN: u64 = 4_096;
+
+/// A call is run as often as fits into this time, within these bounds. A thunk that is too slow for
+/// the least is left alone.
+const RUNS_WITHIN: Duration = Duration::from_millis(10);
+const RUNS_MIN: u8 = 8;
+const RUNS_MAX: u8 = 32;
+
+#[derive(Debug)]
+pub(crate) struct Probation {
+    thunks: BTreeMap<ThunkId, Conduct>,
+    /// The key from which this process derives seeds, and how many it has derived.
+    pub(crate) secret: Seed,
+    seeds: u64,
+}
+
+/// What this node knows of one thunk.
+#[derive(Debug, Default)]
+struct Conduct {
+    calls: u64,
+    /// Whether a call has aborted because its runs differed.
+    has_differed: bool,
+    /// Whether a record has lacked a seed. This node need not have evaluated that.
+    draws: bool,
+}
+
+impl Probation {
+    /// Until it gets a real secret, its seeds follow from this number.
+    pub(crate) fn new(number: u64) -> Self {
+        Self {
+            thunks: BTreeMap::new(),
+            secret: Seed(u128::from(number).to_le_bytes()),
+            seeds: 0,
+        }
+    }
+
+    /// Adds to the header of a stamped call what it needs.
+    pub(crate) fn stamp(&mut self, registry: &Registry, transaction: &mut Transaction) {
+        let call = &transaction.call;
+        if transaction.header.rules < Rules::Level7 || !call.is_of_program() && !call.is_switch() {
+            return;
+        }
+        // These may run the steps of migrations, which their declaration has rehearsed.
+        if call.is_switch() || call.thunk.name.starts_with(MAINTENANCE_PREFIX) {
+            return self.seed(transaction);
+        }
+        let conduct = match self.thunks.get_mut(&call.thunk) {
+            Some(conduct) => conduct,
+            None => self.thunks.entry(call.thunk.clone()).or_default(),
+        };
+        conduct.calls += 1;
+        let is_new = conduct.calls <= FIRST_CALLS;
+        if registry.has_probation() && (is_new || conduct.has_differed || conduct.calls % SAMPLED_ONE_IN == 0) {
+            transaction.header.repetitions = runs(registry.mean_time(&call.thunk), conduct.has_differed) - 1;
+        }
+        if is_new || conduct.draws || registry.has_drawn(&call.thunk) {
+            self.seed(transaction);
+        }
+    }
+
+    /// Gives a transaction a seed that no other has.
+    pub(crate) fn seed(&mut self, transaction: &mut Transaction) {
+        if transaction.header.rules < Rules::Level7 {
+            return;
+        }
+        self.seeds += 1;
+        let id = transaction.id.as_u128();
+        let derived = self.secret.derive([self.seeds, id as u64, (id >> 64) as u64]);
+        transaction.header.seed = Some(Box::new(Seed(derived)));
+    }
+
+    /// Learns from the end of a call that this node has admitted.
+    #[inline]
+    pub(crate) fn on_reply(&mut self, reply: &Reply) {
+        let Reply::Settled(settlement) = reply else { return };
+        // A thunk can make up any abort, so only those that were called have an entry.
+        match &settlement.outcome {
+            Outcome::Aborted(Abort::NotDeterministic { thunk, .. }) => {
+                if let Some(conduct) = self.thunks.get_mut(thunk) {
+                    conduct.has_differed = true;
+                }
+            }
+            Outcome::Aborted(Abort::Unseeded { thunk }) => {
+                if let Some(conduct) = self.thunks.get_mut(thunk) {
+                    conduct.draws = true;
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+/// How often a call on probation is run.
+fn runs(mean_time: Option<Duration>, has_differed: bool) -> u8 {
+    let Some(mean_time) = mean_time else {
+        return RUNS_MIN;
+    };
+    let fitting = RUNS_WITHIN.as_nanos() / mean_time.as_nanos().max(1);
+    if fitting >= RUNS_MIN.into() {
+        fitting.min(RUNS_MAX.into()) as u8
+    } else if has_differed {
+        RUNS_MIN
+    } else {
+        1
+    }
+}

@@ -177,6 +177,9 @@ pub mod id {
 /// A key is a byte string, ordered as bytes, and a value is a byte string. Typed tables encode over
 /// these. Clones of a key or a value share its bytes, unless they are few.
 pub mod key {
+    pub use plimsoll_core::key::EnumRange;
+    #[doc(hidden)]
+    pub use plimsoll_core::key::KeyEnum;
     pub use plimsoll_core::key::{Direction, Key, KeyRange, SYSTEM_PREFIX, Value};
 }
 
@@ -213,6 +216,8 @@ pub mod schedule {
 /// [encoding of its key](trait@table::TableKey#encodings). A program can use raw keys beside
 /// tables, as long as they do not begin with a table's name and `00`.
 pub mod table {
+    #[doc(hidden)]
+    pub use plimsoll_core::table::KeyEnums;
     pub use plimsoll_core::table::{
         ComponentOf, Cursor, Definition, Feed, FeedMark, Index, IndexEntries, IndexedTable, Indexes, Indexing,
         InvalidCursor, InvalidFeedMark, KeyError, Migration, Number, Page, PrefixBounds, PrefixOf, Row, RowError,

@@ -9,7 +9,7 @@ use plimsoll::key::{Key, Value};
 use plimsoll::runtime::Plimsoll;
 use plimsoll::time::Hlc;
 use plimsoll_core::codec::DecodeError;
-use plimsoll_core::table::own::OwnTable;
+use plimsoll_core::table::own::{Findings, OwnTable};
 use plimsoll_engine::executor::KeyChange;
 
 use crate::archive::Archive;
@@ -86,7 +86,12 @@ impl Archive {
 /// refused, `table_ready` says why, and the rows are there for the program that wrote them.
 async fn declare_tables(database: &Plimsoll) {
     for table in database.registry().tables() {
-        let (thunk, arguments) = OwnTable { table, build: 0 }.declaration(None);
+        let (thunk, arguments) = OwnTable {
+            table,
+            build: 0,
+            program: 0,
+        }
+        .declaration(Findings::default());
         if let Err(error) = database.submit_encoded(database.next_id(), thunk, arguments).await {
             tracing::warn!(table = table.name(), %error, "cannot enter a table into the restored catalog");
         }

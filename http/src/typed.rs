@@ -13,6 +13,7 @@ use plimsoll_core::codec::value::annex::annex_at;
 use plimsoll_core::codec::{Datum, decode_value};
 use plimsoll_core::feed::FeedName;
 use plimsoll_core::feed::access::key_type_of;
+use plimsoll_core::table::catalog::{Variants, variants_in};
 use plimsoll_core::table::key_type::key_prefix;
 use plimsoll_core::table::{KeyType, name_in, range_of};
 use serde_json::{Value as Json, json};
@@ -22,24 +23,30 @@ use crate::exact;
 /// Shows rows. It learns the key type of each table from the catalog and from the rows that it sees,
 /// for deletions and for rows that do not describe themselves.
 #[derive(Clone, Debug, Default)]
-pub struct Typed(BTreeMap<String, Vec<u8>>);
+pub struct Typed {
+    key_types: BTreeMap<String, Vec<u8>>,
+    variants: Variants,
+}
 
 impl Typed {
     /// Knows the tables of the catalog, if this client may read it.
     pub async fn of(database: &Plimsoll) -> Self {
         let all = Scan::forward(TABLES.all(), usize::MAX);
         let tables = database.rows(ReadMode::Snapshot, TABLES, all).await.unwrap_or_default();
-        Self(
-            tables
-                .into_iter()
-                .map(|(name, table)| (name, table.key_description))
-                .collect(),
-        )
+        let mut typed = Self::default();
+        for (name, table) in tables {
+            typed.variants.extend(variants_in(&table));
+            typed.key_types.insert(name, table.key_description);
+        }
+        typed
     }
 
     /// Knows the table of a feed, whose consumer need not be allowed to read the catalog.
     pub(crate) fn of_feed(registry: &Registry, name: &FeedName) -> Self {
-        Self([(name.table.clone(), key_type_of(registry, name))].into())
+        Self {
+            key_types: [(name.table.clone(), key_type_of(registry, name))].into(),
+            variants: Variants::new(),
+        }
     }
 
     /// The `table`, `key` and `value` of a row, and when it `expires` if it does. What is not known of
@@ -47,12 +54,12 @@ impl Typed {
     pub fn row(&mut self, key: &Key, value: Option<&Value>) -> Json {
         let (table, annexed) = (name_in(key.as_bytes()), value.and_then(|value| annex_at(key, value)));
         if let Some((table, annexed)) = table.zip(annexed)
-            && self.0.get(table).is_none_or(|known| known != annexed.key_type)
+            && self.key_types.get(table).is_none_or(|known| known != annexed.key_type)
         {
-            self.0.insert(table.to_owned(), annexed.key_type.to_vec());
+            self.key_types.insert(table.to_owned(), annexed.key_type.to_vec());
         }
         let mut json = json!({ "table": table });
-        match table.and_then(|table| KeyType(self.0.get(table)?).decode(key)) {
+        match table.and_then(|table| KeyType(self.key_types.get(table)?).decode(key)) {
             Some((_, key)) => json["key"] = json!(key),
             None => json["raw_key"] = json!(key),
         }
@@ -77,13 +84,13 @@ impl Typed {
             .read(mode, Query::scan(Scan::forward(range_of(table), 1)))
             .await
         {
-            Err(ReadError::Refused(Refusal::OutOfScope { .. })) if self.0.contains_key(table) => Vec::new(),
+            Err(ReadError::Refused(Refusal::OutOfScope { .. })) if self.key_types.contains_key(table) => Vec::new(),
             first => first?.answer.ranges,
         };
         for (key, found) in first.iter().flatten() {
             self.row(key, Some(&found.value));
         }
-        Ok(self.0.get(table).map(|described| KeyType(described)))
+        Ok(self.key_types.get(table).map(|described| KeyType(described)))
     }
 
     /// The stored key for a key of `table` in JSON. A text needs no quotes. The inner error says why
@@ -98,7 +105,7 @@ impl Typed {
         table: &str,
         text: &str,
     ) -> Result<Result<Key, String>, ReadError> {
-        let all = range_of(table);
+        let (all, enums) = (range_of(table), self.variants.get(table).cloned().unwrap_or_default());
         let Some(key_type) = self.key_type((database, ReadMode::Strict), table).await? else {
             return Ok(Err(unknown_keys(table)));
         };
@@ -106,10 +113,19 @@ impl Typed {
             let mut bytes = all.start().as_bytes().to_vec();
             key_type.encode(&datum, &mut bytes).map(|()| Key::new(bytes))
         };
-        let key = exact::key(text)
-            .and_then(encoded)
-            .or_else(|| encoded(Datum::Text(text.to_owned())));
-        Ok(key.ok_or_else(|| format!("{text:?} is not a key of type {key_type}; write several parts as a JSON list")))
+        let Some(datum) = [exact::key(text), Some(Datum::Text(text.to_owned()))]
+            .into_iter()
+            .flatten()
+            .find(|datum| encoded(datum.clone()).is_some())
+        else {
+            let why = format!("{text:?} is not a key of type {key_type}; write several parts as a JSON list");
+            return Ok(Err(why));
+        };
+        let named = match datum {
+            Datum::List(parts) => with_stored_names(parts, &enums).map(Datum::List),
+            one => with_stored_names(vec![one], &enums).map(|mut parts| parts.remove(0)),
+        };
+        Ok(named.map(|datum| encoded(datum).expect("a name is a text like any other")))
     }
 
     /// The keys of a table or its index within a prefix, a start and an end, each of which is the first
@@ -122,6 +138,7 @@ impl Typed {
         bounds: [Option<&str>; 3],
     ) -> Result<Result<KeyRange, String>, ReadError> {
         let name = index.unwrap_or(table);
+        let enums = self.variants.get(name).cloned().unwrap_or_default();
         if index.is_none() && bounds == [None; 3] {
             return Ok(Ok(range_of(name)));
         }
@@ -134,12 +151,30 @@ impl Typed {
                 Some(Datum::List(parts)) => parts,
                 one => vec![one.unwrap_or_else(|| Datum::Text(text.to_owned()))],
             };
-            key_prefix(name, key_type, &parts).ok_or_else(|| {
+            key_prefix(name, key_type, &with_stored_names(parts, &enums)?).ok_or_else(|| {
                 format!("{text:?} does not begin a key of type {key_type}; write its first parts as a JSON list")
             })
         };
         Ok(within(range_of(name), bounds, key, String::from))
     }
+}
+
+/// Keys hold the Rust names of variants, while rows show those that serde gives them. Its
+/// `rename_all` changes only the case and the separators.
+fn with_stored_names(mut parts: Vec<Datum>, enums: &[(usize, Vec<String>)]) -> Result<Vec<Datum>, String> {
+    let plain = |name: &str| name.replace(['_', '-'], "").to_lowercase();
+    for (number, variants) in enums {
+        if let Some(Datum::Text(name)) = parts.get_mut(*number)
+            && !variants.contains(name)
+        {
+            let mut alike = variants.iter().filter(|variant| plain(variant) == plain(name));
+            let (Some(variant), None) = (alike.next(), alike.next()) else {
+                return Err(format!("{name:?} is none of the variants {}", variants.join(", ")));
+            };
+            name.clone_from(variant);
+        }
+    }
+    Ok(parts)
 }
 
 /// The part of `all` that lies within a prefix, a start and an end.

@@ -39,6 +39,9 @@ pub(crate) struct ServeArguments {
     /// Name this build instead of hashing the executable, if nodes are compiled separately.
     #[arg(long, value_name = "NAME", env = "PLIMSOLL_BUILD_NAME", hide_env_values = true)]
     build_name: Option<String>,
+    /// Count nodes as one build even if they round `powf`, `exp` or `sin` differently.
+    #[arg(long, env = "PLIMSOLL_ANY_PROCESSOR", hide_env_values = true)]
+    any_processor: bool,
     /// Run the transactions of this build whose results are lost. Their outcomes may change.
     #[arg(long, value_name = "BUILD", env = "PLIMSOLL_STAND_IN", hide_env_values = true)]
     stand_in: Option<String>,
@@ -56,6 +59,7 @@ pub(crate) fn run(arguments: &ServeArguments, thunks: Registry) -> Result<(), Fa
             Program {
                 thunks,
                 build_name: arguments.build_name.clone(),
+                any_processor: arguments.any_processor,
                 stand_in: arguments.stand_in.clone(),
             },
         ),

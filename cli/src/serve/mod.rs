@@ -89,6 +89,9 @@ async fn serve(config: Config, program: Program) -> Result<(), Failure> {
     if let Some(name) = program.build_name {
         node = node.build_name(name);
     }
+    if program.any_processor {
+        node = node.any_processor();
+    }
     if let Some(build) = program.stand_in {
         node = node.stand_in(build);
     }
@@ -190,5 +193,6 @@ fn say_that_it_serves(members: Option<&Members>, own: NodeId, config: &Config, h
 pub(crate) struct Program {
     pub(crate) thunks: Registry,
     pub(crate) build_name: Option<String>,
+    pub(crate) any_processor: bool,
     pub(crate) stand_in: Option<String>,
 }

@@ -68,6 +68,12 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
             fn name_fields(out: &mut ::std::vec::Vec<&'static str>) {
                 #(out.push(#names); <#types as ::plimsoll::table::TableKey>::name_fields(out);)*
             }
+
+            const HAS_ENUMS: bool = #(<#types as ::plimsoll::table::TableKey>::HAS_ENUMS)||*;
+
+            fn list_enums(all: &mut ::plimsoll::table::KeyEnums) {
+                #(<#types as ::plimsoll::table::TableKey>::list_enums(all);)*
+            }
         }
 
         #(#prefixes)*
@@ -87,6 +93,7 @@ fn of_enum(name: &Ident, data: &DataEnum) -> syn::Result<TokenStream> {
     sorted.sort_unstable();
     // They count as one field, so that an index is built again when a variant is renamed.
     let all = sorted.join("|");
+    let shown = name.unraw().to_string();
     let text = quote!(<::std::string::String as ::plimsoll::table::TableKey>);
     Ok(quote! {
         impl ::plimsoll::table::TableKey for #name {
@@ -114,6 +121,12 @@ fn of_enum(name: &Ident, data: &DataEnum) -> syn::Result<TokenStream> {
 
             fn name_fields(out: &mut ::std::vec::Vec<&'static str>) {
                 out.push(#all);
+            }
+
+            const HAS_ENUMS: bool = true;
+
+            fn list_enums(all: &mut ::plimsoll::table::KeyEnums) {
+                all.add(&::plimsoll::key::KeyEnum { name: #shown, variants: &[#(#texts),*] });
             }
         }
     })

@@ -185,6 +185,7 @@ impl<C: Clients> World<C> {
                     registry,
                     hash,
                     stamp: hash,
+                    as_node: hash,
                     // That of the machines which have never lost power.
                     boot: Some(0),
                 };

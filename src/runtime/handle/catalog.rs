@@ -4,7 +4,7 @@
 use std::sync::PoisonError;
 use std::time::Duration;
 
-use plimsoll_core::table::own::{OwnTable, has_failed};
+use plimsoll_core::table::own::{Findings, OwnTable, has_failed};
 use plimsoll_core::thunk::administer::Administer;
 use tokio::time::sleep;
 
@@ -97,7 +97,7 @@ impl Plimsoll {
             let own = registry.tables().find(|own| own.name() == table);
             let mut looks = 0;
             let mut may_check = self.shared.build.get().is_some();
-            let mut may_retry = may_check;
+            let (mut may_retry, mut may_check_rule) = (may_check, may_check);
             loop {
                 let snapshot = self.snapshot(ReadMode::Strict).await?;
                 let failed = |problems| TableError::Failed {
@@ -114,17 +114,23 @@ impl Plimsoll {
                             if let Some(own) = own
                                 && std::mem::take(&mut may_retry)
                                 && self.is_corrected(own, &state).await?
-                                && self.declare(own, None).await == Ok(Ok(()))
+                                && self.declare(own, Findings::default()).await == Ok(Ok(()))
                             {
                                 continue;
                             }
                             // The catalog lacks the causes, because builds may word them
                             // differently.
                             let found = match own {
-                                Some(own) => self.check_rows(own, &state).await?.err(),
+                                Some(own) => self.check_rows(own, &state, ReadMode::Strict).await?.err(),
                                 None => None,
                             };
                             return Err(failed(found.unwrap_or(state.problems)));
+                        } else if let Some(own) = own.filter(|own| self.own(own).needs_rule_check(&state))
+                            && state.is_settled()
+                            && std::mem::take(&mut may_check_rule)
+                        {
+                            self.check_rule(own, &state).await?;
+                            continue;
                         } else if state.is_settled() {
                             let is_unchecked = |own: &&Definition| may_check && self.own(own).needs_check(&state);
                             let Some(own) = own.filter(is_unchecked) else {
@@ -132,10 +138,14 @@ impl Plimsoll {
                             };
                             // Members of a cluster may differ in an opaque type, so only this
                             // process looks.
-                            let is_outdated = self.check_rows(own, &state).await?.map_err(failed)?;
+                            let is_outdated = self.check_rows(own, &state, ReadMode::Strict).await?.map_err(failed)?;
                             may_check = false;
                             let rewrites = is_outdated && self.shared.network.is_none();
-                            match self.declare(own, Some(rewrites)).await {
+                            let found = Findings {
+                                is_outdated: Some(rewrites),
+                                ..Findings::default()
+                            };
+                            match self.declare(own, found).await {
                                 Err(error) if rewrites => return Err(error.into()),
                                 // Without that note the next call only checks again.
                                 _ => {}
@@ -163,7 +173,7 @@ impl Plimsoll {
                         if may_check
                             && looks % LOOKS_PER_DECLARATION == 0
                             && self.get(Restoring::UNFINISHED).await?.is_none()
-                            && let Ok(Err(why)) = self.declare(own, None).await
+                            && let Ok(Err(why)) = self.declare(own, Findings::default()).await
                         {
                             return Err(failed(vec![why]));
                         }
@@ -311,7 +321,8 @@ impl Plimsoll {
 
     pub(crate) fn own<'a>(&self, table: &'a Definition) -> OwnTable<'a> {
         let build = self.shared.build.get().copied().unwrap_or_default();
-        OwnTable { table, build }
+        let program = self.registry().build().map_or(build, |named| named.bits());
+        OwnTable { table, build, program }
     }
 
     async fn table_state(&self, table: &str) -> Result<TableState, TableError> {
@@ -320,12 +331,8 @@ impl Plimsoll {
     }
 
     /// Enters a table into the catalog. The inner error says why its definition is refused.
-    pub(crate) async fn declare(
-        &self,
-        table: &Definition,
-        checked: Option<bool>,
-    ) -> Result<Result<(), String>, SubmitError> {
-        let (thunk, arguments) = self.own(table).declaration(checked);
+    pub(crate) async fn declare(&self, table: &Definition, found: Findings) -> Result<Result<(), String>, SubmitError> {
+        let (thunk, arguments) = self.own(table).declaration(found);
         let settlement = self.submit_encoded(self.next_id(), thunk, arguments).await?;
         // Its output is empty, like that of this thunk.
         match committed::<<Refuse as Thunk>::Output>(&settlement) {

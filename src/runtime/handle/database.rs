@@ -273,12 +273,12 @@ impl Plimsoll {
                 .flatten();
             let is_unchecked = unchecked.is_some();
             let mut transaction = unchecked.map_or_else(admit, Ok)?;
-            // The home of a plain built-in thunk follows from its keys, which no edit changes.
-            let has_terms = !transaction.call.is_bare();
-            let group = group.filter(|_| has_terms);
-            if given.is_some_and(|id| self.may_predate_opening(id))
-                && has_terms
-                && let Some(settlement) = Box::pin(self.settled_before_opening(transaction.clone())).await?
+            let turn = match given.and(self.shared.given_ids.get()) {
+                Some(ids) => Some(Box::pin(ids.turn(id)).await),
+                None => None,
+            };
+            if turn.is_some()
+                && let Some(settlement) = Box::pin(self.settled_anywhere(transaction.clone())).await?
             {
                 let is_sole = false;
                 return Ok(Settled { settlement, is_sole });

@@ -263,7 +263,7 @@ pub enum WatchError {
         /// has all changes above this bound.
         oldest: Hlc,
     },
-    /// The watch was to begin now, but the present timestamp could not be read.
+    /// The range cannot be read, or the present timestamp from which the watch was to begin.
     #[error("cannot start the watch: {0}")]
     NotBegun(ReadError),
     /// Every replica refuses for now.

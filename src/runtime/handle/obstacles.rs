@@ -8,6 +8,7 @@ use super::error::ReadError;
 use plimsoll_core::codec::value::annex::annex_at;
 use plimsoll_core::key::{Direction, Key, KeyRange, Value};
 use plimsoll_core::table::catalog::TableState;
+use plimsoll_core::table::own::Findings;
 use plimsoll_core::table::{Definition, name_in, range_of};
 use plimsoll_protocol::{Query, ReadMode, Scan};
 
@@ -108,18 +109,20 @@ impl Plimsoll {
 
     /// Reads all rows with this program's type. Returns whether any needs an alias or a conversion,
     /// or the first ones that it would misread.
-    pub(super) async fn check_rows(
+    pub(crate) async fn check_rows(
         &self,
         table: &Definition,
         state: &TableState,
+        mode: ReadMode,
     ) -> Result<Result<bool, Vec<String>>, ReadError> {
         let (mut rest, mut is_outdated, mut problems) = (range_of(table.name()), false, Vec::new());
         let check = self.own(table).row_check(state);
-        while problems.is_empty()
-            && let rows @ [.., (last, _)] = &self.scan(rest.clone(), ROWS_AT_ONCE).await?[..]
-        {
-            for (key, value) in rows {
-                match check(key, value) {
+        while problems.is_empty() {
+            let page = Query::scan(Scan::forward(rest.clone(), ROWS_AT_ONCE));
+            let rows = self.read(mode, page).await?.answer.ranges.pop().unwrap_or_default();
+            let Some((last, _)) = rows.last() else { break };
+            for (key, row) in &rows {
+                match check(key, &row.value) {
                     Ok(needs_more) => is_outdated |= needs_more,
                     Err(problem) => problems.push(problem),
                 }
@@ -132,6 +135,40 @@ impl Plimsoll {
         } else {
             Err(problems)
         })
+    }
+
+    /// Reads all rows, and returns the indexes whose entries this program's rule would not give.
+    pub(super) async fn stale_indexes(
+        &self,
+        table: &Definition,
+        state: &TableState,
+    ) -> Result<BTreeSet<String>, ReadError> {
+        let (mut rest, mut stale) = (range_of(table.name()), BTreeSet::new());
+        let own = self.own(table);
+        while stale.len() < state.indexes.len()
+            && let rows @ [.., (last, _)] = &self.scan(rest.clone(), ROWS_AT_ONCE).await?[..]
+        {
+            stale.extend(
+                rows.iter()
+                    .flat_map(|(key, value)| own.stale_indexes(state, (key, value))),
+            );
+            rest = rest.beyond(last, Direction::Forward);
+        }
+        Ok(stale)
+    }
+
+    /// Has the indexes built again whose rule was edited. Returns whether the catalog has noted
+    /// this check, which it does only for the active build.
+    pub(crate) async fn check_rule(&self, table: &Definition, state: &TableState) -> Result<bool, ReadError> {
+        let stale = self.stale_indexes(table, state).await?;
+        if !stale.is_empty() {
+            tracing::warn!(table = table.name(), indexes = ?stale, "the rule of these indexes has changed, so they are built again");
+        }
+        let found = Findings {
+            stale: Some(stale),
+            ..Findings::default()
+        };
+        Ok(self.declare(table, found).await == Ok(Ok(())))
     }
 
     /// The first pairs of rows that would have one unique key in these indexes, among all tables of

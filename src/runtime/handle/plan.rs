@@ -13,7 +13,7 @@ use plimsoll_core::action::ACTIONS;
 use plimsoll_core::key::Direction;
 use plimsoll_core::query::{ReadMode, Scan};
 use plimsoll_core::schedule::JOBS;
-use plimsoll_core::table::catalog::{IndexState, TABLES};
+use plimsoll_core::table::catalog::{IndexState, MigrationState, TABLES};
 use plimsoll_core::table::{Definition, Table, TableKey};
 use plimsoll_core::thunk::{FootprintError, RESERVED_PREFIX, Registry};
 use plimsoll_core::transaction::ThunkId;
@@ -37,8 +37,8 @@ pub struct DeployPlan {
 
 impl Plimsoll {
     /// Compares the thunks and tables of this handle with those of the cluster's active build, and
-    /// changes nothing. It reads all jobs, and the rows of each table whose definition differs.
-    /// To find duplicates, it holds the keys of new unique indexes in memory.
+    /// changes nothing. It reads all jobs, and the rows of each table whose definition differs or
+    /// could hide a difference. To find duplicates, it holds the keys of new unique indexes in memory.
     ///
     /// # Errors
     /// The catalog, the schedule or a table cannot be read.
@@ -55,7 +55,7 @@ impl Plimsoll {
             Some(active) => plan.compare_thunks(&registry, &active),
             None => plan
                 .changes
-                .push("no build is active, so thunks are not compared; edit none in a running cluster".to_owned()),
+                .push("no build is active, so thunks are not compared".to_owned()),
         }
         let mut built = BTreeSet::new();
         for table in registry.tables() {
@@ -116,10 +116,25 @@ impl Plimsoll {
         built: &mut BTreeSet<String>,
     ) -> Result<(), ReadError> {
         let (name, stored) = (table.name(), self.row(ReadMode::Strict, TABLES, table.name()).await?);
-        if stored
-            .as_ref()
-            .is_some_and(|stored| self.own(table).is_unchanged_in(stored))
-        {
+        let own = self.own(table);
+        if let Some(stored) = stored.as_ref().filter(|_| own.has_handwritten_rule()) {
+            let is_kept = |index: &String| {
+                let after = table.applied_to(Some(stored.clone())).unwrap_or_default();
+                after.indexes.iter().any(|kept| kept.is_ready && kept.name == *index)
+            };
+            for index in self.stale_indexes(table, stored).await?.into_iter().filter(is_kept) {
+                plan.changes.push(format!(
+                    "index {index} has another rule, and is built again soon after the switch; raise its version, \
+                     or calls may use its old entries until then"
+                ));
+                built.insert(index);
+            }
+        }
+        if let Some(stored) = stored.as_ref().filter(|stored| own.is_unchanged_in(stored)) {
+            if table.is_opaque() && stored.problems.is_empty() {
+                let checked = self.check_rows(table, stored, ReadMode::Strict).await?;
+                plan.refusals.extend(checked.err().into_iter().flatten());
+            }
             return Ok(());
         }
         plan.changes.push(format!(
@@ -151,9 +166,14 @@ impl Plimsoll {
             ));
         }
         let migrations = after.migrations.iter().filter(|migration| !migration.is_done);
-        plan.one_way
-            .extend(migrations.map(|migration| format!("migration {} runs over table {name}", migration.name)));
-        match self.check_rows(table, &after).await? {
+        let waiting = if table.awaited_migrations().is_empty() {
+            ""
+        } else {
+            ", and calls that touch it wait"
+        };
+        let line = |migration: &MigrationState| format!("migration {} runs over table {name}{waiting}", migration.name);
+        plan.one_way.extend(migrations.map(line));
+        match self.check_rows(table, &after, ReadMode::Strict).await? {
             Ok(converts) if converts || self.own(table).is_one_way(&before) => {
                 plan.one_way.push(format!("the rows of table {name} are converted"))
             }

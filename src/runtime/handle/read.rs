@@ -16,6 +16,7 @@ use crate::runtime::mail::calls::{Calls, Testifying};
 use plimsoll_core::key::{Key, KeyRange, Value};
 use plimsoll_core::limits::QUERY_PARTS_MAX;
 use plimsoll_core::query::PageEnd;
+use plimsoll_core::table::RowError;
 use plimsoll_core::time::Hlc;
 use plimsoll_engine::client::failover::Kind;
 use plimsoll_engine::engine::{Answer, Call, ColdRead, Page};
@@ -117,6 +118,9 @@ impl Plimsoll {
         testifying: Option<&Testifying>,
     ) -> Result<Page, ReadError> {
         self.check_query(query).map_err(ReadError::Refused)?;
+        for scan in &query.ranges {
+            scan.range.check_order().map_err(RowError::from)?;
+        }
         if query.parts() > 0 || mode != ReadMode::Strict {
             mode = self.local_mode(mode).await?;
         }

@@ -103,8 +103,8 @@ pub(crate) struct Shared {
     pub(crate) process: OnceLock<Arc<Process>>,
     /// Tells builds of the program apart, if it has replicas and tables.
     pub(crate) build: OnceLock<u64>,
-    /// In an embedded database with groups: a time above all transactions of earlier processes.
-    pub(super) reopened: OnceLock<Hlc>,
+    /// Only an embedded database with groups has these.
+    pub(super) given_ids: OnceLock<super::given_ids::GivenIds>,
     /// The tables that were dropped through this handle, which it does not declare again.
     pub(crate) dropped: Mutex<BTreeSet<String>>,
     /// The tables whose key type was compared with a stored row, each with the name of that type.
@@ -177,7 +177,7 @@ impl Shared {
             steered: Default::default(),
             process: OnceLock::new(),
             build: OnceLock::new(),
-            reopened: OnceLock::new(),
+            given_ids: OnceLock::new(),
             dropped: Mutex::default(),
             probed: Mutex::default(),
             began: Instant::now(),

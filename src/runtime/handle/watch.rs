@@ -303,6 +303,8 @@ impl Watch {
     #[inline(never)]
     fn ask(&mut self) -> Compiled<'_, Result<Changes, WatchError>> {
         Box::pin(async move {
+            let checked = self.range.check_order();
+            checked.map_err(|error| WatchError::NotBegun(ReadError::Row(error.into())))?;
             let since = Instant::now();
             let after = self.place.clone().expect("the watch has begun");
             let query = ChangesQuery {

@@ -35,6 +35,7 @@ pub(crate) enum Event {
     Resign(Caller),
     /// The process has other thunks than before.
     Load,
+    RowsChecked(plimsoll_engine::engine::RowCheck),
     /// The hashes of another node's thunks.
     PeerCode(NodeId, BTreeMap<ThunkId, u64>),
     /// The journal has the results of the other members, so evaluation may begin.

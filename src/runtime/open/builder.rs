@@ -207,7 +207,7 @@ impl Builder {
         check_runtime()?;
         self.profile.validate()?;
         let folder = self.folder.as_deref().map(folders::absolute).transpose()?;
-        let has_stored_groups = self.groups > 1 && folder.is_some();
+        let has_groups = self.groups > 1;
         let nodes: Vec<NodeId> = (1..=self.replicas).map(NodeId::new).collect();
         let membership =
             Membership::new(Epoch::FIRST, nodes.clone(), nodes.clone()).map_err(|_| OpenError::Replicas {
@@ -345,8 +345,8 @@ impl Builder {
         }
         let database = Plimsoll::new(shared);
         let replayed = until_ready(&database).await?;
-        if has_stored_groups {
-            database.note_reopened(replayed);
+        if has_groups {
+            database.note_embedded_groups(replayed);
         }
         if let Err(error) = tables::enter_now(&database).await {
             database.shutdown().await;

@@ -7,7 +7,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use plimsoll_core::table::own::has_failed;
+use plimsoll_core::table::own::{Findings, has_failed};
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
@@ -55,7 +55,7 @@ async fn retry_one(shared: &Weak<Shared>, table: &Definition) -> Option<()> {
             // A node whose build is not active is refused.
             Ok(Progress::Clear)
                 if database.get(Restoring::UNFINISHED).await == Ok(None)
-                    && database.declare(table, None).await.is_ok() =>
+                    && database.declare(table, Findings::default()).await.is_ok() =>
             {
                 tracing::info!(table = table.name(), "the failed build of a table is repeated");
                 (search, pause, backoff) = (Search::new(table), Some(backoff), BACKOFF_MAX.min(2 * backoff));

@@ -4,7 +4,6 @@
 pub(crate) mod builder;
 pub(crate) mod cluster;
 pub(crate) mod connect;
-mod deploy;
 mod failed_builds;
 mod founding;
 mod legacy;
@@ -12,6 +11,7 @@ pub(crate) mod node;
 mod relay;
 mod tables;
 mod takeover;
+mod unseen_edits;
 
 /// A database that is being opened.
 type Opening = super::handle::Compiled<'static, Result<crate::Plimsoll, super::setup::failure::OpenError>>;

@@ -11,12 +11,12 @@ use std::time::Duration;
 use plimsoll_core::thunk::build::{Build, extend_hash};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::Opening;
 use super::builder::shaped;
 use super::founding::{Founded, Founders};
-use super::legacy::refuse_earlier_nodes_above_floor;
+use super::legacy::{self, refuse_earlier_nodes_above_floor};
 use super::relay;
-use super::tables;
-use super::{Opening, deploy};
+use super::{tables, unseen_edits};
 use crate::blocking;
 use crate::net::{self, Address, Bounds, Caller, Credentials, Endpoint};
 use crate::runtime::handle::database::Plimsoll;
@@ -35,6 +35,7 @@ use crate::runtime::setup::{machine, storage};
 use crate::runtime::threads::event_loop::EventLoop;
 use crate::runtime::threads::replica::{self, Parts};
 use crate::runtime::time::Clocks;
+use futures_util::FutureExt;
 use plimsoll_core::id::{ClusterId, NodeId};
 use plimsoll_core::thunk::Registry;
 use plimsoll_engine::engine::{Budget, Engine, LogWriter, Policy, Shape, Worker, enable_healing};
@@ -60,6 +61,7 @@ pub struct NodeBuilder {
     peers: BTreeMap<NodeId, Address>,
     members: Option<Vec<NodeId>>,
     build_name: Option<String>,
+    is_for_any_processor: bool,
     stand_in: Option<String>,
     commit: &'static str,
     profile: Profile,
@@ -89,6 +91,7 @@ impl NodeBuilder {
             peers: BTreeMap::new(),
             members: None,
             build_name: None,
+            is_for_any_processor: false,
             stand_in: None,
             commit: "",
             profile: Profile::lan(),
@@ -156,6 +159,14 @@ impl NodeBuilder {
     /// that behaves differently must have another name: a commit id suits.
     pub fn build_name(mut self, name: impl Into<String>) -> Self {
         self.build_name = Some(name.into());
+        self
+    }
+
+    /// Counts nodes as one build even if their processors or system libraries round functions such
+    /// as `powf`, `exp` and `sin` differently. Otherwise only the nodes of one kind evaluate. Use it
+    /// on all nodes, and only if no thunk calls such a function.
+    pub fn any_processor(mut self) -> Self {
+        self.is_for_any_processor = true;
         self
     }
 
@@ -257,10 +268,13 @@ impl NodeBuilder {
             .map(|id| id.parse().map_err(|why| OpenError::Build { id, why }))
             .transpose()?;
         let mut registry = self.thunks.into_registry()?;
-        let program = match self.build_name.filter(|name| !name.is_empty()) {
+        let mut program = match self.build_name.filter(|name| !name.is_empty()) {
             Some(name) => extend_hash(name.as_bytes(), 0),
             None => blocking::run(machine::program).await,
         };
+        if !self.is_for_any_processor {
+            program = blocking::run(move || crate::runtime::setup::mathematics::extend(program)).await;
+        }
         registry.set_build(program);
         let code = Code::new(registry);
         let (budget, options) = self.memory.of_each(1)?;
@@ -349,6 +363,8 @@ impl NodeBuilder {
         let mut chores = tokio::task::JoinSet::new();
         chores.spawn(super::failed_builds::retry(Arc::downgrade(&database.shared)));
         chores.spawn(tables::keep_up(Arc::downgrade(&database.shared)));
+        chores.spawn(unseen_edits::check_types(Arc::downgrade(&database.shared)).map(drop));
+        chores.spawn(unseen_edits::check_rules(Arc::downgrade(&database.shared)).map(drop));
         Ok(database.with_chores(chores))
     }
 }
@@ -421,7 +437,7 @@ impl Starting {
                 let mut opened =
                     storage::open_one(&folder, (own, &genesis, layout.as_ref()), cluster, &registry, options)?;
                 opened.raise_level(level)?;
-                let heir = deploy::to_one(&mut opened, &genesis.first.members, &registry, stand_in)?;
+                let heir = legacy::heir::to_one(&mut opened, &genesis.first.members, &registry, stand_in)?;
                 // Only now, because a refusal asks for the earlier program, which may have an
                 // earlier release (M-4).
                 lift(&*opened.disk)?;
@@ -458,6 +474,9 @@ impl Starting {
         let gate = Arc::clone(&inbox.gate);
         let mut engine = Engine::new(config, shape.clone(), Some(restart), Policy::default(), gate);
         engine.set_commit(self.commit);
+        if served.code.current().tables().any(|table| table.is_opaque()) {
+            engine.await_row_checks();
+        }
         engine.show_builds(Arc::clone(&served.code.rollout), stand_in);
         served.on_started(genesis, opened.notes.journal());
         let moving = Moving {

@@ -6,19 +6,25 @@ use std::time::Duration;
 
 use plimsoll_core::thunk::administer::Administer;
 use plimsoll_engine::client::tables::{Chore, Upkeep, failed_jobs, waking};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::failed_builds;
+use super::{failed_builds, unseen_edits};
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::key_types;
 use crate::runtime::handle::shared::Shared;
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::machine;
-use plimsoll_core::table::catalog::TABLES;
+use plimsoll_core::schedule::FAILURES;
+use plimsoll_core::table::catalog::{TABLES, job_of};
+use plimsoll_core::table::own::Findings;
 use plimsoll_protocol::ReadMode;
 
 /// How long a node that opens waits to read its own copy of the catalog.
 const READ_WITHIN: Duration = Duration::from_secs(1);
+
+/// How often a database that opens looks at its migrations, and how long it waits for progress.
+const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const STALLED_AFTER: Duration = Duration::from_secs(3);
 
 /// Compares all tables with the catalog in this snapshot, and changes nothing. What cannot be read
 /// now is compared when the table is entered.
@@ -42,8 +48,13 @@ async fn compare(database: &Plimsoll, mode: ReadMode) -> Result<(), OpenError> {
 pub(super) async fn enter_now(database: &Plimsoll) -> Result<(), OpenError> {
     // The program before must be able to go on if one table is refused, so none is entered before.
     compare(database, ReadMode::Strict).await?;
-    for table in database.registry().tables() {
-        match database.declare(table, None).await {
+    let registry = database.registry();
+    let mut findings = Vec::new();
+    for table in registry.tables() {
+        findings.push(unseen_edits::check_type(database, table).await?);
+    }
+    for (table, found) in registry.tables().zip(findings) {
+        match database.declare(table, found).await {
             Ok(entered) => entered.map_err(|why| OpenError::Table {
                 table: table.name(),
                 why,
@@ -61,7 +72,38 @@ pub(super) async fn enter_now(database: &Plimsoll) -> Result<(), OpenError> {
         wake(database, &jobs).await;
     }
     tokio::spawn(failed_builds::retry(Arc::downgrade(&database.shared)));
+    tokio::spawn(unseen_edits::check_rules(Arc::downgrade(&database.shared)));
+    await_migrations(database).await;
     Ok(())
+}
+
+/// Returns when the migrations for which calls would wait have ended, or get no further because one
+/// has failed or the disk is full.
+async fn await_migrations(database: &Plimsoll) {
+    let registry = database.registry();
+    let tables = Vec::from_iter(registry.tables().filter(|table| !table.awaited_migrations().is_empty()));
+    let (mut last, mut changed_at) = (Vec::new(), Instant::now());
+    while !tables.is_empty() && changed_at.elapsed() < STALLED_AFTER {
+        let mut pending = Vec::new();
+        for table in &tables {
+            let failure = database.row(ReadMode::Strict, FAILURES, job_of(table.name())).await;
+            if failure.is_ok_and(|failure| failure.is_some_and(|failure| !failure.will_retry)) {
+                return;
+            }
+            if let Ok(Some(state)) = database.row(ReadMode::Strict, TABLES, table.name()).await
+                && state.migrations.iter().any(|migration| !migration.is_done)
+            {
+                pending.push(state);
+            }
+        }
+        if pending.is_empty() {
+            return;
+        }
+        if pending != last {
+            (last, changed_at) = (pending, Instant::now());
+        }
+        sleep(LOOK_AGAIN).await;
+    }
 }
 
 /// For a node, which must open without a majority too.
@@ -89,7 +131,10 @@ pub(super) async fn keep_up(shared: Weak<Shared>) {
                     upkeep.on_rows(&rows.answer);
                 }
             }
-            Chore::Declare(definition) => match (definition.name(), database.declare(definition, None).await) {
+            Chore::Declare(definition) => match (
+                definition.name(),
+                database.declare(definition, Findings::default()).await,
+            ) {
                 (_, Ok(Ok(()))) => upkeep.on_declared(true),
                 (table, Ok(Err(why))) => {
                     tracing::error!(table, why, "the catalog refuses this program's definition of a table");

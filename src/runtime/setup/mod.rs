@@ -8,5 +8,6 @@ pub(crate) mod group_folders;
 pub(crate) mod inspection;
 mod library;
 pub(crate) mod machine;
+pub(crate) mod mathematics;
 pub(crate) mod storage;
 pub(crate) mod thunks;

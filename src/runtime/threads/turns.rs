@@ -182,6 +182,7 @@ impl<T: Transport> Replica<T> {
             Event::Gone(node) => self.step(Input::Gone(node)),
             Event::Resign(caller) => self.step(Input::Call(caller, Call::Resign)),
             Event::Load => self.step(Input::Load(self.code.current())),
+            Event::RowsChecked(check) => self.step(Input::RowsChecked(check)),
             Event::PeerCode(node, hashes) => self.step(Input::PeerCode(node, hashes)),
             Event::Release => {
                 self.effects

@@ -1,5 +1,7 @@
 //! Compares a definition with the catalog, and plans the work that a change needs.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -25,12 +27,52 @@ const READINGS: usize = 32;
 const TRIED_BYTES_MAX: usize = 16 << 10;
 
 /// The arguments with which a program declares a table.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Declare {
     /// Tells builds of the program apart.
     pub build: u64,
     /// If that build has checked all rows itself: whether they are to be rewritten.
     pub checked: Option<bool>,
+    /// `None` unless the table has a handwritten rule.
+    pub rule: Option<RuleCheck>,
+}
+
+/// What a program knows of its table's handwritten rule.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RuleCheck {
+    /// Tells programs apart that may have different rules.
+    pub program: u64,
+    /// If it has compared the rule with all rows: the indexes whose entries differ.
+    pub stale: Option<BTreeSet<String>>,
+}
+
+impl RuleCheck {
+    /// Notes whose rule the entries are known to follow. Returns the indexes to build again, if any.
+    fn enter_into(&self, lineage: &mut Lineage) -> Option<&BTreeSet<String>> {
+        if lineage.rule_checked_by == Some(self.program) {
+            // Another node has been first with its check.
+            return None;
+        }
+        // A program that is not checked may write other entries, and then give way to one that was.
+        lineage.rule_checked_by = self.stale.is_some().then_some(self.program);
+        self.stale.as_ref().filter(|stale| !stale.is_empty())
+    }
+}
+
+impl Declare {
+    /// Records before level 7 have no more than its first two fields, or none.
+    pub(super) fn of(arguments: &Value) -> Self {
+        let without_rule = |(build, checked)| Self {
+            build,
+            checked,
+            rule: None,
+        };
+        let mut decoded: Self = codec::decode_value(arguments)
+            .or_else(|_| codec::decode_value(arguments).map(without_rule))
+            .unwrap_or_default();
+        decoded.rule.take_if(|_| !codec::follows(Rules::Level7));
+        decoded
+    }
 }
 
 #[doc(hidden)]
@@ -46,6 +88,11 @@ impl Definition {
     /// The same, by the rules of level 4.
     pub fn is_adopted_in(&self, state: &TableState) -> bool {
         Schema::of(state).is_some() && self.is_unchanged_in(state)
+    }
+
+    /// Whether only the stored rows can show that their type has changed.
+    pub fn is_opaque(&self) -> bool {
+        self.is_opaque
     }
 
     /// Tells apart the builds of a program, as far as they may differ in an opaque type of the
@@ -66,14 +113,14 @@ impl Definition {
     /// The state of the table under this definition, with the work that is then to do. `stored` is
     /// what the catalog has. The error says why the change is unsafe.
     pub fn applied_to(&self, stored: Option<TableState>) -> Result<TableState, String> {
-        Ok(self.plan(stored, Declare::default())?.pack())
+        Ok(self.plan(stored, &Declare::default())?.pack())
     }
 
     /// Whether no earlier type of the table can read its rows once this definition has been
     /// applied.
     pub fn is_one_way(&self, stored: &TableState) -> bool {
         let schema = self
-            .plan(Some(stored.clone()), Declare::default())
+            .plan(Some(stored.clone()), &Declare::default())
             .ok()
             .and_then(|entry| entry.schema);
         schema.is_some_and(|schema| schema.is_one_way)
@@ -84,23 +131,20 @@ impl Definition {
         &self,
         evaluation: &mut Evaluation<'_>,
         stored: Option<TableState>,
-        by: Declare,
+        by: &Declare,
     ) -> Result<Entry, Abort> {
         let mut entry = self.plan(stored.clone(), by).map_err(Abort::Refused)?;
-        if stored.as_ref().is_some_and(|stored| self.is_unchanged_in(stored)) && !entry.lineage.has_present_type {
+        if let Some(stored) = stored.as_ref().filter(|stored| self.is_unchanged_in(stored))
+            && !entry.lineage.has_present_type
+        {
+            if by.checked.is_none() {
+                self.check_unseen_change(evaluation, stored, by.build)?;
+            }
             return Ok(entry);
         }
-        let mut is_empty = true;
-        for direction in [Direction::Forward, Direction::Backward] {
-            for (row, value) in evaluation.scan(&range_of(self.name), ROWS_TRIED, direction)? {
-                is_empty = false;
-                let checked = match &entry.schema {
-                    Some(_) if value.as_bytes().len() > TRIED_BYTES_MAX => Ok(()),
-                    Some(_) => self.check_row((&row, &value), entry.evidence(), READINGS).map(drop),
-                    None => self.rows.check(&row, &value).map_err(|error| error.to_string()),
-                };
-                checked.map_err(Abort::Refused)?;
-            }
+        let is_empty = !self.try_rows(evaluation, &entry)?;
+        if is_empty && let Some(rule) = &by.rule {
+            entry.lineage.rule_checked_by = Some(rule.program);
         }
         if let Some(schema) = &mut entry.schema {
             let state = &mut entry.state;
@@ -119,6 +163,42 @@ impl Definition {
             self.check_names(evaluation, stored, is_empty)?;
         }
         Ok(entry)
+    }
+
+    /// Refuses the type unless it reads the rows at both ends of the table. Returns whether there
+    /// are any.
+    fn try_rows(&self, evaluation: &mut Evaluation<'_>, entry: &Entry) -> Result<bool, Abort> {
+        let mut has_rows = false;
+        for direction in [Direction::Forward, Direction::Backward] {
+            for (row, value) in evaluation.scan(&range_of(self.name), ROWS_TRIED, direction)? {
+                has_rows = true;
+                let checked = match &entry.schema {
+                    Some(_) if value.as_bytes().len() > TRIED_BYTES_MAX => Ok(()),
+                    Some(_) => self.check_row((&row, &value), entry.evidence(), READINGS).map(drop),
+                    None => self.rows.check(&row, &value).map_err(|error| error.to_string()),
+                };
+                checked.map_err(Abort::Refused)?;
+            }
+        }
+        Ok(has_rows)
+    }
+
+    /// Tries some rows of a table whose definition looks unchanged, if its type is opaque and
+    /// another `build` has checked them last.
+    pub(super) fn check_unseen_change(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        state: &TableState,
+        build: u64,
+    ) -> Result<(), Abort> {
+        if !self.is_opaque || !codec::follows(Rules::Level7) || !state.problems.is_empty() {
+            return Ok(());
+        }
+        let entry = Entry::unpack(state.clone());
+        if build == 0 || entry.schema.as_ref().is_some_and(|schema| schema.checked_by != build) {
+            self.try_rows(evaluation, &entry)?;
+        }
+        Ok(())
     }
 
     /// Whether the rows have passed a build with these very types, and keep all their indexes.
@@ -222,7 +302,7 @@ impl Definition {
         Ok(())
     }
 
-    fn plan(&self, stored: Option<TableState>, by: Declare) -> Result<Entry, String> {
+    fn plan(&self, stored: Option<TableState>, by: &Declare) -> Result<Entry, String> {
         let (table, own, is_new) = (self.name, self.key_type(), stored.is_none());
         let is_known = stored.as_ref().is_some_and(|stored| self.is_unchanged_in(stored));
         let Entry {
@@ -261,12 +341,16 @@ impl Definition {
                  earlier type until the table is built without problems"
             ));
         }
-        let lapsed = self.plan_indexes(&mut state, before.as_ref());
+        let stale = by.rule.as_ref().and_then(|rule| rule.enter_into(&mut lineage));
+        let lapsed = self.plan_indexes(&mut state, before.as_ref(), stale);
+        if codec::follows(Rules::Level7) {
+            lineage.variants.clone_from(&self.variants);
+        }
         if schema.is_some() && codec::is_revised() {
             lineage.lapsed_indexes.extend(lapsed);
         }
         let is_upgraded = before.is_none() && schema.is_some();
-        let goes_on = is_known && !is_upgraded && state.building.is_some();
+        let goes_on = is_known && !is_upgraded && state.building.is_some() && stale.is_none();
         let has_other_types =
             before.is_some_and(|before| before.types != self.types) || is_exchanged || by.checked == Some(true);
         let is_unfinished = !state.is_described || !state.to_clean.is_empty() || !state.problems.is_empty();
@@ -394,12 +478,18 @@ impl Definition {
         Ok(is_changed)
     }
 
-    /// An index is its name, its version and the type of its keys. Any other is built anew.
-    /// Returns those that cease to be ready.
-    fn plan_indexes(&self, state: &mut TableState, before: Option<&Schema>) -> Vec<String> {
+    /// An index is its name, its version and the type of its keys. Any other is built anew, and so
+    /// are the `stale` ones. Returns those that cease to be ready.
+    fn plan_indexes(
+        &self,
+        state: &mut TableState,
+        before: Option<&Schema>,
+        stale: Option<&BTreeSet<String>>,
+    ) -> Vec<String> {
         let wanted = || self.declared.iter();
         let has_same_keys = |name: &str| {
             before.is_none_or(|before| before.types.index_keys.get(name) == self.types.index_keys.get(name))
+                && stale.is_none_or(|stale| !stale.contains(name))
         };
         let (kept, gone): (Vec<_>, Vec<_>) = state
             .indexes

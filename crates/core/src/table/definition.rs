@@ -12,9 +12,9 @@ use super::audit::Rows;
 use super::entries::{Index, IndexEntries, Kind};
 use super::partition::Component;
 use super::row_key::RowKey;
-use super::schema::Types;
-use super::{Indexing, KeyType, Table, TableKey};
-use crate::codec::{self, Outline, Samples};
+use super::schema::{Types, Variants};
+use super::{Indexing, KeyEnums, KeyType, Table, TableKey};
+use crate::codec::{self, Numbers, Outline, Samples};
 use crate::key::{Key, Value};
 use crate::limits::THUNK_NAME_BYTES_MAX;
 use crate::maps::IntoMap;
@@ -48,6 +48,9 @@ pub struct Definition {
     pub(super) types: Types,
     /// Its thunks do not depend on this, because logs name those.
     pub(super) row_key: Option<RowKey>,
+    pub(super) variants: Variants,
+    /// Whether a function of the program gives the entries, which may be edited unseen.
+    pub(super) has_handwritten_rule: bool,
     /// The outline of each earlier type. Its thunks do not depend on them, because logs name those.
     pub(super) earlier_outlines: Vec<u64>,
     /// Whether the rows' type may change without a change of its outline.
@@ -68,10 +71,12 @@ where
             type_names: std::any::type_name::<(K, V)>(),
             declared: table.declared,
             key_fields: table.key_fields,
+            key_enums: table.key_enums,
+            has_handwritten_rule: I::HAS_ENTRIES,
             row_key: RowKey::of(table.key_row_fields, table.row_fields),
             partition: table.partition,
             row_type: probed::<V>(),
-            sample: codec::sample::<V>,
+            sample: codec::sample_with::<V>,
         };
         Self::of(&typed, Arc::new(table))
     }
@@ -82,10 +87,12 @@ struct Typed {
     type_names: &'static str,
     declared: &'static [Index],
     key_fields: fn(&mut Vec<&'static str>),
+    key_enums: fn(&mut KeyEnums),
+    has_handwritten_rule: bool,
     row_key: Option<RowKey>,
     partition: Option<fn() -> Component>,
     row_type: Probed,
-    sample: fn() -> Samples,
+    sample: fn(Numbers) -> Samples,
 }
 
 impl Definition {
@@ -94,7 +101,18 @@ impl Definition {
         let _rules = codec::under(Rules::Level6);
         let table = rows.erased();
         // The type's own code may not expect the values that it is given here.
-        let (values, outline) = catch(typed.sample).unwrap_or((
+        let mut numbers = Numbers::SAFE;
+        if table.types.has_earlier() {
+            // Rows name their earlier types by the outlines that extreme numbers give.
+            numbers = Numbers::Extreme;
+            if cfg!(panic = "abort") {
+                let name = table.types.table;
+                eprintln!(
+                    "plimsoll: trying the types of table {name} on extreme numbers, at which they must not panic"
+                );
+            }
+        }
+        let (values, outline) = catch(|| (typed.sample)(numbers)).unwrap_or((
             Vec::new(),
             Outline {
                 hash: 0,
@@ -120,6 +138,11 @@ impl Definition {
                 (collected(index.key_type), fields(index.key_fields)),
             )
         };
+        let of_indexes = typed.declared.iter().map(|index| (index.name, index.key_enums));
+        let variants = of_indexes
+            .chain([(table.types.table, typed.key_enums)])
+            .map(|(name, list)| (name.to_owned(), KeyEnums::of(list).variants()))
+            .filter(|(_, variants)| !variants.is_empty());
         let earlier = || table.types.earlier.iter().flatten();
         Self {
             name: table.types.table,
@@ -137,6 +160,8 @@ impl Definition {
                 index_keys: typed.declared.iter().map(keys).into_map(),
             },
             row_key: typed.row_key.clone(),
+            variants: variants.into_map(),
+            has_handwritten_rule: typed.has_handwritten_rule,
             earlier_outlines: earlier().map(|older| older.row_type.outline()).collect(),
             is_opaque: outline.is_opaque,
             samples: samples(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{KeyType, Table, TableKey};
+use super::{KeyEnums, KeyType, Table, TableKey};
 use crate::codec::{
     Annexed, Dialect, EncodeError, Lent, Reusable, Spares, empty_row, inexactly, is_same_name, takes_shortcuts,
     without_annex,
@@ -29,6 +29,7 @@ pub struct Index {
     pub(super) is_online: bool,
     pub(super) key_type: fn(&mut Vec<u8>),
     pub(super) key_fields: fn(&mut Vec<&'static str>),
+    pub(super) key_enums: fn(&mut KeyEnums),
     /// The names of the types of its keys and values.
     pub(super) type_names: fn() -> &'static str,
 }

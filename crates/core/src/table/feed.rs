@@ -41,6 +41,7 @@ impl<K, V> Feed<K, V> {
             declared: &[],
             key_type: table.key_type,
             key_fields: table.key_fields,
+            key_enums: table.key_enums,
             row_fields: table.row_fields,
             key_row_fields: table.key_row_fields,
             partition: table.partition,

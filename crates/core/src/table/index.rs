@@ -63,6 +63,7 @@ impl<K: TableKey, V> Table<K, V> {
             declared: self.declared,
             key_type: self.key_type,
             key_fields: self.key_fields,
+            key_enums: self.key_enums,
             row_fields: self.row_fields,
             key_row_fields: self.key_row_fields,
             version: self.version,
@@ -84,6 +85,7 @@ impl<K, V> Table<K, V> {
             type_names: std::any::type_name::<(K, V)>,
             key_type: self.key_type,
             key_fields: self.key_fields,
+            key_enums: self.key_enums,
         }
     }
 }

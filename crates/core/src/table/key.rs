@@ -145,6 +145,16 @@ pub trait TableKey: Sized + 'static {
     /// Appends the names of the key's fields in order, by which a change of that order is noticed.
     #[doc(hidden)]
     fn name_fields(_: &mut Vec<&'static str>) {}
+
+    /// Whether [`list_enums`](Self::list_enums) may find any.
+    #[doc(hidden)]
+    const HAS_ENUMS: bool = false;
+
+    /// Adds the key's components in order.
+    #[doc(hidden)]
+    fn list_enums(all: &mut super::KeyEnums) {
+        all.skip(Self::describe);
+    }
 }
 
 /// Why bytes are no key of a type.
@@ -470,6 +480,12 @@ impl<K: TableKey> TableKey for Option<K> {
 
     fn name_fields(out: &mut Vec<&'static str>) {
         K::name_fields(out);
+    }
+
+    const HAS_ENUMS: bool = K::HAS_ENUMS;
+
+    fn list_enums(all: &mut super::KeyEnums) {
+        all.add_optional::<K>();
     }
 }
 

@@ -143,11 +143,36 @@ impl<'a> KeyType<'a> {
             .map_or_else(|| key.to_string(), |(table, key)| format!("{table}[{key}]"))
     }
 
+    /// How many components it has.
+    pub(super) fn components(self) -> usize {
+        self.parts().map_or(1, |parts| parts.len())
+    }
+
+    /// The bytes of each component of a key or a prefix, up to the first that is not described.
+    pub(super) fn split(self, mut bytes: &[u8]) -> Vec<&[u8]> {
+        let take = |part| {
+            let before = bytes;
+            Self::take_part(part, &mut bytes)?;
+            Some(&before[..before.len() - bytes.len()])
+        };
+        self.parts().into_iter().flatten().map_while(take).collect()
+    }
+
     fn take(self, bytes: &mut &[u8]) -> Option<Datum> {
+        let taken = self.parts()?.into_iter().map(|part| Self::take_part(part, bytes));
+        let mut parts = taken.collect::<Option<Vec<_>>>()?;
+        if parts.len() == 1 {
+            parts.pop()
+        } else {
+            Some(Datum::List(parts))
+        }
+    }
+
+    fn take_part(part: Part<'_>, bytes: &mut &[u8]) -> Option<Datum> {
         fn one<K: TableKey>(bytes: &mut &[u8], datum: impl FnOnce(K) -> Datum) -> Option<Datum> {
             K::decode(bytes).ok().map(datum)
         }
-        let take = |part| match part {
+        match part {
             Part::Array(length) => Some(Datum::Bytes(Value::new(bytes.split_off(..length)?))),
             Part::Optional(inner) => match bool::decode(bytes).ok()? {
                 true => inner.take(bytes),
@@ -169,12 +194,6 @@ impl<'a> KeyType<'a> {
                     false => Datum::Unsigned(number),
                 })
             }
-        };
-        let mut parts = self.parts()?.into_iter().map(take).collect::<Option<Vec<_>>>()?;
-        if parts.len() == 1 {
-            parts.pop()
-        } else {
-            Some(Datum::List(parts))
         }
     }
 

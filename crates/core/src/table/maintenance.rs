@@ -15,6 +15,7 @@
 use std::time::Duration;
 
 use super::catalog::{self, INDEXES, TABLES, TableState};
+use super::declaration::Declare;
 use super::definition::Definition;
 use super::entries::IndexEntries;
 use super::schema::{Entry, Schema};
@@ -63,7 +64,7 @@ impl Maintenance for Definition {
         [self.former_thunk(), self.thunk()]
     }
 
-    /// A program submits it with a [`Declare`](super::declaration::Declare) or without arguments,
+    /// A program submits it with a [`Declare`] or without arguments,
     /// and the next batch has `true`.
     fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
         self.maintain(arguments, evaluation, BATCH_COST)
@@ -71,7 +72,7 @@ impl Maintenance for Definition {
 
     fn switch(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
         match TABLES.get(evaluation, self.name)? {
-            Some(state) if self.is_adopted_in(&state) => Ok(()),
+            Some(state) if self.is_adopted_in(&state) => self.check_unseen_change(evaluation, &state, 0),
             _ => self.maintain(&Value::default(), evaluation, SWITCH_COST),
         }
     }
@@ -89,7 +90,7 @@ impl Definition {
                 Entry::unpack(state)
             }
             _ if is_batch => return Ok(()),
-            stored => self.declare(evaluation, stored, decode_value(arguments).unwrap_or_default())?,
+            stored => self.declare(evaluation, stored, &Declare::of(arguments))?,
         };
         self.save_indexes(evaluation, &entry)?;
         let is_filling = is_batch && entry.is_filling() && !evaluation.has_groups();

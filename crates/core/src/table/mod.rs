@@ -19,6 +19,7 @@ pub mod declaration;
 mod definition;
 pub mod deletion;
 mod entries;
+mod enums;
 mod evolution;
 pub mod feed;
 pub mod index;
@@ -45,6 +46,7 @@ pub mod writing;
 
 pub use cursor::{Cursor, InvalidCursor, Page};
 pub use definition::{Definition, Migration};
+pub use enums::KeyEnums;
 pub use feed::{Feed, FeedMark, InvalidFeedMark};
 pub use index::{Index, IndexEntries, IndexedTable, Indexes, Indexing, Taken};
 pub use key::{KeyError, TableKey};
@@ -67,7 +69,7 @@ use serde::de::DeserializeOwned;
 
 use self::evolution::Older;
 use crate::codec::{self, Annexed, DecodeError, Dialect, EncodeError, is_same_name};
-use crate::key::{Key, KeyRange, Value, with_buffer};
+use crate::key::{EnumRange, Key, KeyRange, Value, with_buffer};
 use crate::limits::TABLE_NAME_BYTES_MAX;
 
 /// The byte between a table's name and the keys of its rows.
@@ -132,6 +134,7 @@ pub struct Table<K, V, I = ()> {
     declared: &'static [Index],
     key_type: fn(&mut Vec<u8>),
     key_fields: fn(&mut Vec<&'static str>),
+    key_enums: fn(&mut KeyEnums),
     /// The fields of a derived row, and those of them that make its key.
     row_fields: &'static [&'static str],
     key_row_fields: &'static [&'static str],
@@ -198,6 +201,9 @@ pub enum RowError {
         /// Why not.
         why: &'static str,
     },
+    /// The bounds of the range are variants of an enum.
+    #[error(transparent)]
+    EnumRange(#[from] EnumRange),
     /// The cursor does not continue this scan.
     #[error(transparent)]
     Cursor(#[from] InvalidCursor),
@@ -343,6 +349,7 @@ impl<K, V> Table<K, V> {
             declared: &[],
             key_type: K::describe,
             key_fields: K::name_fields,
+            key_enums: K::list_enums,
             row_fields: &[],
             key_row_fields: &[],
             partition: None,
@@ -412,6 +419,9 @@ impl<K: TableKey, V, I> Table<K, V, I> {
 
     /// The rows whose keys lie within these bounds. Any kind of bounds works: `3..7`, `"a"..="c"`,
     /// `(Bound::Excluded(3), Bound::Unbounded)`. If the start is above the end, the range is empty.
+    ///
+    /// Keys sort the variants of an enum by their names. So unless they are declared in that order,
+    /// reading a range fails if it goes from one variant to another.
     pub fn range<'k>(&self, bounds: impl RangeBounds<K::Borrowed<'k>>) -> KeyRange {
         let start = match bounds.start_bound() {
             Bound::Included(start) => self.key(*start),
@@ -423,10 +433,15 @@ impl<K: TableKey, V, I> Table<K, V, I> {
             Bound::Excluded(end) => Some(self.key(*end)),
             Bound::Unbounded => self.all().end().cloned(),
         };
-        match end {
+        let range = match end {
             Some(end) => KeyRange::new(start, end),
             None => KeyRange::from(start),
+        };
+        if !K::HAS_ENUMS {
+            return range;
         }
+        let bounds = [bounds.start_bound(), bounds.end_bound()].map(|bound| bound.map(|key| self.key(*key)));
+        range.misordered_by(KeyEnums::of(self.key_enums).misordering(self.key_type, bounds))
     }
 
     /// The rows whose keys begin with these components: `POSTS.prefix(("ann",))` of a
@@ -455,10 +470,16 @@ impl<K: TableKey, V, I> Table<K, V, I> {
             Bound::Unbounded => end_of(self.all()),
         };
         // Readers tell the table by the start, which lies outside it after the greatest component.
-        match self.all().contains(&start) {
+        let range = match self.all().contains(&start) {
             true => KeyRange::new(start, end),
             false => KeyRange::new(self.first(), self.first()),
+        };
+        if !K::HAS_ENUMS {
+            return range;
         }
+        let encoded = |components: &P| self.prefix(components.clone()).start().clone();
+        let bounds = [bounds.start_bound(), bounds.end_bound()].map(|bound| bound.map(encoded));
+        range.misordered_by(KeyEnums::of(self.key_enums).misordering(self.key_type, bounds))
     }
 
     /// The typed key of a row.

@@ -1,9 +1,15 @@
 //! A table as one build of a program has it, compared with the catalog.
 
+use std::collections::BTreeSet;
+
+use super::entries::{IndexEntries, Kind};
+use super::schema::Lineage;
+use crate::codec::Annexed;
 use crate::key::{Key, Value};
-use crate::table::Definition;
 use crate::table::catalog::TableState;
-use crate::table::declaration::Declare;
+use crate::table::declaration::{Declare, RuleCheck};
+use crate::table::{Definition, name_in};
+use crate::thunk::catch;
 use crate::transaction::ThunkId;
 
 /// A table as one build of a program has it.
@@ -13,15 +19,57 @@ pub struct OwnTable<'a> {
     pub table: &'a Definition,
     /// Tells builds of the program apart.
     pub build: u64,
+    /// The same, but alike on all nodes of a cluster that run one build.
+    pub program: u64,
+}
+
+/// What a program has found out by reading all rows of a table.
+#[derive(Clone, Debug, Default)]
+pub struct Findings {
+    /// Whether rows are to be rewritten, if it has checked their type.
+    pub is_outdated: Option<bool>,
+    /// The indexes whose entries its rule would not give, if it has compared those.
+    pub stale: Option<BTreeSet<String>>,
 }
 
 impl OwnTable<'_> {
-    /// The call that enters the table into the catalog. If this build has `checked` all rows
-    /// itself, that says whether they are to be rewritten.
-    pub fn declaration(self, checked: Option<bool>) -> (ThunkId, Value) {
-        let build = self.table.build_of(self.build);
-        let arguments = crate::codec::encode_value(&Declare { build, checked }).unwrap_or_default();
+    /// The call that enters the table into the catalog.
+    pub fn declaration(self, found: Findings) -> (ThunkId, Value) {
+        let declare = Declare {
+            build: self.table.build_of(self.build),
+            checked: found.is_outdated,
+            rule: self.table.has_handwritten_rule.then_some(RuleCheck {
+                program: self.program,
+                stale: found.stale,
+            }),
+        };
+        let arguments = crate::codec::encode_value(&declare).unwrap_or_default();
         (self.table.thunk(), arguments)
+    }
+
+    /// Whether only the stored rows can show that the rule of the indexes has changed.
+    pub fn has_handwritten_rule(self) -> bool {
+        self.table.has_handwritten_rule
+    }
+
+    /// Whether another program's rule may have written the entries.
+    pub fn needs_rule_check(self, state: &TableState) -> bool {
+        let checked_by = Lineage::of(state).and_then(|lineage| lineage.rule_checked_by);
+        self.has_handwritten_rule() && checked_by != Some(self.program)
+    }
+
+    /// The ready indexes in which a stored row has other entries than the rule gives it.
+    pub fn stale_indexes(self, state: &TableState, row @ (_, value): (&Key, &Value)) -> Vec<String> {
+        let by_rule = catch(|| self.table.rows.add_entries(row, IndexEntries::default()));
+        let (Ok(Some(by_rule)), Some(annex)) = (by_rule, Annexed::of(value.as_bytes())) else {
+            return Vec::new();
+        };
+        let wanted = by_rule.iter().filter(|(_, entry)| entry.kind != Kind::Wrapped);
+        let wanted = BTreeSet::from_iter(wanted.map(|(key, _)| key));
+        let listed = BTreeSet::from_iter(annex.link_bytes());
+        let is_ready = |name: &&str| state.indexes.iter().any(|index| index.is_ready && index.name == *name);
+        let differing = wanted.symmetric_difference(&listed).filter_map(|key| name_in(key));
+        differing.filter(is_ready).map(str::to_owned).collect()
     }
 
     /// The thunk with which logs of level 3 declare the table. Nothing submits it any more.

@@ -88,14 +88,22 @@ pub(super) struct Lineage {
     pub(super) taken: BTreeSet<String>,
     /// The build of the program whose rule was last compared with the entries of all rows.
     pub(super) rule_checked_by: Option<u64>,
+    /// The enums in the keys of the table and its indexes, by which tools read a variant's name.
+    pub(super) variants: Variants,
 }
+
+/// For each table or index, the names of the variants by the number of their component.
+pub type Variants = BTreeMap<String, Vec<(usize, Vec<String>)>>;
 
 /// Records of earlier levels must write the bytes that they did, and a row names even the fields
 /// that `skip_serializing_if` leaves out.
 impl Serialize for Lineage {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let is_of_level_7 = self.row_key.is_some() || !self.taken.is_empty() || self.rule_checked_by.is_some();
-        let mut fields = serializer.serialize_struct("Lineage", if is_of_level_7 { 6 } else { 3 })?;
+        let is_of_level_7 = self.row_key.is_some()
+            || !self.taken.is_empty()
+            || self.rule_checked_by.is_some()
+            || !self.variants.is_empty();
+        let mut fields = serializer.serialize_struct("Lineage", if is_of_level_7 { 7 } else { 3 })?;
         fields.serialize_field("conversions", &self.conversions)?;
         fields.serialize_field("has_present_type", &self.has_present_type)?;
         fields.serialize_field("lapsed_indexes", &self.lapsed_indexes)?;
@@ -103,6 +111,7 @@ impl Serialize for Lineage {
             fields.serialize_field("row_key", &self.row_key)?;
             fields.serialize_field("taken", &self.taken)?;
             fields.serialize_field("rule_checked_by", &self.rule_checked_by)?;
+            fields.serialize_field("variants", &self.variants)?;
         }
         fields.end()
     }

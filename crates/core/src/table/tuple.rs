@@ -91,6 +91,12 @@ macro_rules! tuple {
             fn name_fields(out: &mut Vec<&'static str>) {
                 $($K::name_fields(out);)+
             }
+
+            const HAS_ENUMS: bool = $($K::HAS_ENUMS)||+;
+
+            fn list_enums(all: &mut super::KeyEnums) {
+                $($K::list_enums(all);)+
+            }
         }
     };
 }

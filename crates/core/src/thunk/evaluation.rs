@@ -205,6 +205,11 @@ impl<'a> Evaluation<'a> {
     /// No single declared range covers `range`. Several declared ranges that cover it together are
     /// not enough.
     pub fn scan(&mut self, range: &KeyRange, limit: usize, direction: Direction) -> Result<Vec<(Key, Value)>, Abort> {
+        if let Err(error) = range.check_order()
+            && self.rules >= Rules::Level7
+        {
+            return Err(Abort::Malformed(error.to_string()));
+        }
         match &self.access {
             // Groups send each other all that a footprint covers, so it names no more than is
             // needed.

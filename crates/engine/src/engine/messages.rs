@@ -34,6 +34,8 @@ use plimsoll_store::versions::{Flush, Flushed};
 pub enum Input<C> {
     /// These thunks are registered from now on. This is the first of all inputs.
     Load(Arc<Registry>),
+    /// The process has read the stored rows with its own types.
+    RowsChecked(super::RowCheck),
     /// A frame has arrived.
     Frame {
         /// The sender, which the transport has authenticated.

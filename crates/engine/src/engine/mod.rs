@@ -85,7 +85,7 @@ pub use quota::share::{ClientShare, Intent};
 pub use reader::Reader;
 pub use reader::local::{ColdRead, LocalReader};
 pub use repair::opening::{Opening, enable_healing};
-pub use rollout::builds::Rollout;
+pub use rollout::builds::{Rollout, RowCheck};
 pub use router::Engine;
 pub use shape::Shape;
 pub use state::dry_run::DryRunRequest;

@@ -31,7 +31,7 @@ use super::reader::inquiry::Inquiry;
 use super::reads::publication::Publication;
 use super::reads::{Reads, dry_run_request};
 use super::repair::Repair;
-use super::rollout::builds::{Rollout, SwitchStep};
+use super::rollout::builds::{Rollout, RowCheck, SwitchStep};
 use super::rollout::code::CodeWatch;
 use super::rollout::fitness::Own;
 use super::rollout::following::own_exposure;
@@ -147,6 +147,11 @@ impl<C: Caller> Engine<C> {
     /// Keeps `shown` up to date for other threads, and names the build for which it may stand in.
     pub fn show_builds(&mut self, shown: Arc<Mutex<Rollout>>, stand_in: Option<Build>) {
         (self.deploys.builds.shown, self.deploys.voids.stand_in) = (shown, stand_in);
+    }
+
+    /// Replaces no other build before an [`Input::RowsChecked`] has allowed it.
+    pub fn await_row_checks(&mut self) {
+        self.deploys.builds.row_check = Some(RowCheck::default());
     }
 
     /// Allows [`Effect::Relay`] for the callers that [may be relayed](Caller::may_be_relayed).
@@ -332,6 +337,7 @@ impl<C: Caller> Engine<C> {
                 check_partitions(cx);
                 self.step_host(step, self.deploys.builds.declaration(&self.cx));
             }
+            Input::RowsChecked(check) => self.deploys.builds.row_check = Some(check),
             Input::PeerCode(peer, hashes) => self.code.compare(cx, peer, &hashes),
             Input::LogFull => self.admission.resources.on_log_full(),
             Input::LogHasRoom => self.admission.resources.on_log_has_room(),

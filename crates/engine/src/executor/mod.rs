@@ -45,5 +45,4 @@ pub use resolve::{Known, Status};
 pub(crate) use schedule::Role;
 pub use schedule::{Schedule, Turn, merged};
 pub use serial::{Answer, DryRun, SerialExecutor, SnapshotError};
-pub(crate) use steps::is_repetition;
-pub use steps::{BatchRun, lacking};
+pub use steps::{BatchRun, is_repetition, lacking};

@@ -474,7 +474,7 @@ impl<V: Versions> SerialExecutor<V> {
 }
 
 /// Whether a record is the same transaction as the first one of its id, which had this content.
-pub(crate) fn is_repetition(transaction: &Transaction, first: Content) -> bool {
+pub fn is_repetition(transaction: &Transaction, first: Content) -> bool {
     // A guarded record does not say what it holds, so it may be this transaction without
     // guards.
     let was_guarded = || first == legacy::content_of_guarded() && transaction.call.yields();

@@ -6,7 +6,7 @@ use plimsoll::id::TransactionId;
 use plimsoll::key::Value;
 use plimsoll::thunk::Registry;
 use plimsoll::transaction::{Abort, Outcome, ThunkId};
-use plimsoll_core::table::own::OwnTable;
+use plimsoll_core::table::own::{Findings, OwnTable};
 use plimsoll_core::thunk::administer::Administer;
 use plimsoll_engine::client;
 use plimsoll_engine::client::tables::{Chore, Upkeep};

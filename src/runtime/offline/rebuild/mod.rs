@@ -306,6 +306,7 @@ impl Rebuild {
                 registry: &registry,
                 hash: machine::program(),
                 stamp: machine::build(),
+                as_node: crate::runtime::setup::mathematics::extend(machine::program()),
                 boot: machine::boot(),
             };
             gather(&sources, &directories, program).map_err(|error| directories.explain(error))

@@ -2,6 +2,8 @@
 //!
 //! See `docs/internals/protocol.md#data-from-below-the-floor`. Tests: `tests/deploys/levels.rs`.
 
+pub(super) mod heir;
+
 use std::sync::Arc;
 use std::time::Duration;
 

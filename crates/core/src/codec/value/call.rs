@@ -14,7 +14,7 @@ use super::new_row::NewRow;
 use super::parsed::{Draft, Parsed};
 use super::read::ValueReader;
 use super::row::{complete, encode_row, first_details, read_row};
-use super::sample::{explore, outline_of};
+use super::sample::{Numbers, explore, outline_of};
 use super::shortcuts::takes_shortcuts;
 use super::tree::Tree;
 use super::write::ValueWriter;
@@ -54,7 +54,7 @@ pub(crate) fn like_row(value: &dyn AnyRow, limit: usize, error: EncodeError) -> 
 /// next.
 pub(crate) fn always_reads_back<T: Serialize + DeserializeOwned>() -> bool {
     let mut reads_back = true;
-    let outline = explore(&mut |sampler| {
+    let outline = explore(Numbers::SAFE, &mut |sampler| {
         reads_back &= reads_back_at_once(&T::deserialize(sampler)?);
         Ok(())
     });

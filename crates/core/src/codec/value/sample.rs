@@ -42,14 +42,35 @@ pub(crate) struct Outline {
     pub(crate) is_opaque: bool,
 }
 
+/// The numbers that a type gets until it rejects a value.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Numbers {
+    #[default]
+    Extreme,
+    Small,
+}
+
+impl Numbers {
+    /// A type may panic at numbers that its program never stores. Where that would end the process,
+    /// only the stored rows show that a later type is too narrow.
+    pub(crate) const SAFE: Self = if cfg!(panic = "abort") {
+        Self::Small
+    } else {
+        Self::Extreme
+    };
+}
+
 /// The hash of the outline of `T`.
 pub fn outline_of<T: DeserializeOwned>() -> u64 {
-    explore(&mut |sampler| T::deserialize(sampler).map(drop)).hash
+    explore(Numbers::Extreme, &mut |sampler| T::deserialize(sampler).map(drop)).hash
 }
 
 /// Has a type `read` values until it has shown all its variants.
-pub(super) fn explore(read: &mut dyn FnMut(&mut Sampler) -> Result<(), Error>) -> Outline {
-    let mut sampler = Sampler::default();
+pub(super) fn explore(numbers: Numbers, read: &mut dyn FnMut(&mut Sampler) -> Result<(), Error>) -> Outline {
+    let mut sampler = Sampler {
+        numbers,
+        ..Sampler::default()
+    };
     let mut has_sample = false;
     for _ in 0..READINGS_MAX {
         (sampler.depth, sampler.parts) = (0, 0);
@@ -90,6 +111,7 @@ pub(super) struct Sampler {
     enums: BTreeMap<(&'static str, Names), usize>,
     /// After a failure numbers are small, and each further one brings another text.
     failures: usize,
+    numbers: Numbers,
     depth: usize,
     parts: usize,
     outline: Outline,
@@ -129,7 +151,8 @@ macro_rules! numbers {
     ($($read:ident $visit:ident $extreme:expr;)*) => {$(
         fn $read<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
             self.note(&[stringify!($visit)]);
-            visitor.$visit(if self.failures == 0 { $extreme } else { true.into() })
+            let is_extreme = self.failures == 0 && self.numbers == Numbers::Extreme;
+            visitor.$visit(if is_extreme { $extreme } else { true.into() })
         }
     )*};
 }

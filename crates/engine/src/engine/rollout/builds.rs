@@ -57,6 +57,15 @@ pub struct Rollout {
     pub misses: BTreeMap<String, u64>,
 }
 
+/// Whether a program reads the stored rows, where the definitions of its tables cannot tell.
+#[derive(Clone, Debug, Default)]
+pub struct RowCheck {
+    /// How many switches there were before the check. A later build may write other rows.
+    pub switches: u32,
+    /// The rows that it would misread, if any.
+    pub refusal: Option<String>,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Builds {
     /// How many switches this node has declared as applied.
@@ -69,6 +78,8 @@ pub(crate) struct Builds {
     rules: Rules,
     /// Why the last switch to this build was refused.
     refusal: Option<String>,
+    /// The last check, if the program needs one before a switch.
+    pub(crate) row_check: Option<RowCheck>,
     /// When this node last had others issue its calls.
     forwarded_at: Option<Monotonic>,
     pub(crate) trusting: Trusting,
@@ -186,15 +197,20 @@ impl Builds {
                 Outcome::Committed(_) => STAGGER,
                 Outcome::Aborted(Abort::Stale { .. } | Abort::Void { .. }) => LOOK_EVERY,
                 Outcome::Aborted(abort) => {
-                    if self.refusal.replace(abort.to_string()).is_none() {
-                        tracing::error!(why = %abort, "the switch to this build is refused");
-                    }
+                    self.note_refusal(abort.to_string());
                     REFUSED_FOR
                 }
             },
             _ => LOOK_EVERY,
         };
         (self.is_switching, self.switch_at) = (false, Some(now.plus(pause)));
+    }
+
+    fn note_refusal(&mut self, why: String) {
+        if self.refusal.is_none() {
+            tracing::error!(why, "the switch to this build is refused");
+        }
+        self.refusal = Some(why);
     }
 
     /// Takes the reply to this node's late rules. The switch goes on whatever it is.
@@ -259,6 +275,14 @@ impl Builds {
             due_at
         };
         if self.is_switching || now.monotonic < due_at || !may_switch(cx, now.monotonic) {
+            return None;
+        }
+        if let Some(check) = &self.row_check
+            && (check.switches != cx.switches() || check.refusal.is_some())
+        {
+            if let Some(why) = check.refusal.clone() {
+                self.note_refusal(why);
+            }
             return None;
         }
         let layout = cx.host.layout();

@@ -27,6 +27,8 @@ pub struct Executable<'a> {
     pub hash: u64,
     /// What [`Deployed::of`] takes for the build of its thunks.
     pub stamp: u64,
+    /// What a node of this executable would take for its build on this machine.
+    pub as_node: u64,
     /// Identifies this boot of the machine, if that is possible.
     pub boot: Option<u64>,
 }
@@ -90,7 +92,7 @@ impl<'a> Results<'a> {
             Deployed::load(&*sources.kept().disk)?,
         );
         let mut as_node = registry.clone();
-        as_node.set_build(program.hash);
+        as_node.set_build(program.as_node);
         let all = sources.all().iter().map(|source| Provenance::load(&*source.disk));
         let all = all.collect::<Result<Vec<_>, _>>()?;
         let is_own = |found: &Provenance| found.program().is_some_and(|last| last.executable == program.hash);

@@ -1,7 +1,8 @@
 //! Starts a node whose program is another one than in its last run.
 //!
-//! One replica may have acknowledged what the others have not evaluated yet. So before a replica
-//! runs new code, it takes over the results in the journals of all others.
+//! Earlier releases logged calls that name no build until a cluster's first switch. One replica may
+//! have acknowledged such a call while the others have not evaluated it. So before a replica that
+//! has seen no switch runs new code, it takes over the results in the journals of all others.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,8 +13,8 @@ use plimsoll_core::thunk::build::Build;
 use plimsoll_engine::replica::provenance::{Program, Provenance};
 use tokio::time::{sleep, timeout};
 
-use super::takeover::{self, Former};
 use crate::runtime::mail::inbox::{Event, ReplicaHandle};
+use crate::runtime::open::takeover::{self, Former};
 use crate::runtime::remote::wire::{Request, Response};
 use crate::runtime::server::neighbours::Neighbours;
 use crate::runtime::setup::failure::OpenError;
@@ -39,7 +40,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(100);
 const LOOK_AGAIN_MAX: Duration = Duration::from_secs(2);
 
 /// A node with new code that has yet to get the results of the other members.
-pub(super) struct Heir {
+pub(in crate::runtime::open) struct Heir {
     code: Deployed,
     journal: Journal,
     disk: Arc<dyn Disk>,
@@ -51,7 +52,7 @@ pub(super) struct Heir {
 
 /// Prepares a node for the code of this program. If there is an heir, the replica
 /// must evaluate nothing before it is done.
-pub(super) fn to_one(
+pub(in crate::runtime::open) fn to_one(
     store: &mut Opened,
     first_members: &[NodeId],
     registry: &Registry,
@@ -100,7 +101,7 @@ pub(super) fn to_one(
 
 impl Heir {
     /// Fetches the results, and then releases the replica. It ends early if the replica does.
-    pub(super) async fn inherit(self, neighbours: Arc<Neighbours>, replica: ReplicaHandle) {
+    pub(in crate::runtime::open) async fn inherit(self, neighbours: Arc<Neighbours>, replica: ReplicaHandle) {
         tokio::select! {
             () = self.fetch_all(&neighbours) => {}
             () = replica.inbox.closed() => return,

@@ -1,0 +1,116 @@
+//! Finds the edits that a table's definition does not show, by reading its rows: those of a type
+//! that sampling cannot see through, and those of a handwritten rule. Tests: `tests/table/edits.rs`.
+
+use std::sync::Weak;
+use std::time::Duration;
+
+use plimsoll_core::table::Definition;
+use plimsoll_core::table::catalog::TABLES;
+use plimsoll_core::table::own::Findings;
+use plimsoll_engine::engine::RowCheck;
+use plimsoll_protocol::ReadMode;
+use tokio::time::sleep;
+
+use crate::runtime::handle::database::Plimsoll;
+use crate::runtime::handle::error::ReadError;
+use crate::runtime::handle::shared::Shared;
+use crate::runtime::mail::inbox::Event;
+use crate::runtime::setup::failure::OpenError;
+
+const LOOK_AGAIN: Duration = Duration::from_millis(100);
+/// The pause after a check has refused rows, which may be corrected.
+const CHECK_AGAIN: Duration = Duration::from_secs(5);
+
+fn running(shared: &Weak<Shared>) -> Option<Plimsoll> {
+    let shared = shared.upgrade().filter(|shared| !shared.have_all_stopped())?;
+    Some(Plimsoll::new(shared))
+}
+
+/// For an embedded database that opens: fails if this executable would misread a row of a table
+/// that looks unchanged.
+pub(super) async fn check_type(database: &Plimsoll, table: &Definition) -> Result<Findings, OpenError> {
+    let (own, mut found) = (database.own(table), Findings::default());
+    if table.is_opaque()
+        && let Ok(Some(state)) = database.row(ReadMode::Strict, TABLES, table.name()).await
+        && own.is_unchanged_in(&state)
+        && own.needs_check(&state)
+        && state.is_settled()
+        && state.problems.is_empty()
+        && let Ok(checked) = database.check_rows(table, &state, ReadMode::Strict).await
+    {
+        found.is_outdated = Some(checked.map_err(|problems| OpenError::Table {
+            table: table.name(),
+            why: problems.join("; "),
+        })?);
+    }
+    Ok(found)
+}
+
+/// For a node: reads the rows of its opaque types whenever another build has become active. Its
+/// engine submits no switch before it has the result.
+pub(super) async fn check_types(shared: Weak<Shared>) -> Option<()> {
+    let mut passed = None;
+    loop {
+        let database = running(&shared)?;
+        let (registry, mut pause) = (database.registry(), LOOK_AGAIN);
+        registry.tables().find(|table| table.is_opaque())?;
+        let active = database.shared.code.rollout().active.clone();
+        if let Some(active) = active.filter(|active| Some(active.build) != registry.build())
+            && passed != Some(active.switches)
+        {
+            // Where the rows cannot be read now, it may take this build to get the cluster going.
+            // The switch itself still tries some of them.
+            let refusal = misread_rows(&database).await.unwrap_or_default();
+            match refusal {
+                Some(_) => pause = CHECK_AGAIN,
+                None => passed = Some(active.switches),
+            }
+            let switches = active.switches;
+            let checked = Event::RowsChecked(RowCheck { switches, refusal });
+            database.shared.own.first()?.inbox.send(checked).await.ok()?;
+        }
+        drop(database);
+        sleep(pause).await;
+    }
+}
+
+/// The first rows that an opaque type of this program would misread, in words.
+async fn misread_rows(database: &Plimsoll) -> Result<Option<String>, ReadError> {
+    let registry = database.registry();
+    for table in registry.tables().filter(|table| table.is_opaque()) {
+        let stored = database.row(ReadMode::Snapshot, TABLES, table.name()).await?;
+        // A table with problems needs a deploy to correct it, and the switch refuses an unsafe one.
+        if let Some(stored) = stored.filter(|stored| stored.problems.is_empty())
+            && let Ok(after) = table.applied_to(Some(stored))
+            && let Err(problems) = database.check_rows(table, &after, ReadMode::Snapshot).await?
+        {
+            return Ok(Some(problems.join("; ")));
+        }
+    }
+    Ok(None)
+}
+
+/// Compares each handwritten rule with the entries of all rows, once this program is the active one.
+pub(super) async fn check_rules(shared: Weak<Shared>) -> Option<()> {
+    let registry = running(&shared)?.registry();
+    for table in registry.tables() {
+        loop {
+            let database = running(&shared)?;
+            let own = database.own(table);
+            if !own.has_handwritten_rule() {
+                break;
+            }
+            if database.shared.code.active() == registry.build()
+                && let Ok(Some(state)) = database.row(ReadMode::Snapshot, TABLES, table.name()).await
+                && own.is_unchanged_in(&state)
+                && state.is_settled()
+                && (!own.needs_rule_check(&state) || database.check_rule(table, &state).await == Ok(true))
+            {
+                break;
+            }
+            drop(database);
+            sleep(LOOK_AGAIN).await;
+        }
+    }
+    Some(())
+}

@@ -51,7 +51,11 @@ fn unfinished(db: &mut Evaluation<'_>) -> Result<usize, Abort> {
 
 async fn open(directory: &Path) -> Result<Plimsoll, Box<dyn Error>> {
     let builder = Plimsoll::builder().folder(directory).deadline(Duration::from_secs(60));
-    let builder = builder.thunk::<Upload>().action::<Resize>().query::<Unfinished>();
+    let builder = builder
+        .table(THUMBNAILS)
+        .thunk::<Upload>()
+        .action::<Resize>()
+        .query::<Unfinished>();
     Ok(builder.open().await?)
 }
 

@@ -36,7 +36,11 @@ fn follow(tx: &mut Evaluation<'_>, name: &str) -> Result<Option<String>, Abort> 
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let builder = Plimsoll::builder().replicas(3).thunk::<Add>().thunk::<Follow>();
+    let builder = Plimsoll::builder()
+        .replicas(3)
+        .table(LINKS)
+        .table(VISITS)
+        .thunks::<(Add, Follow)>();
     let database = builder.open().await?;
     database.submit(&add("docs", "https://example.org/docs")).await?;
     if let Err(error) = database.submit(&add("docs", "https://example.org/other")).await {

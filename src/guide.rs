@@ -13,7 +13,7 @@
 //!
 //! The rest of the manual is in the repository: `docs/guide` also covers testing and the simulator,
 //! `docs/operate` covers upgrading, recovery and security, `docs/reference` has the limits and
-//! performance, and `docs/internals` the protocol. `clippy.toml` and `examples` are in its root.
+//! performance, and `docs/internals` the protocol. `examples` is in its root.
 
 /// Includes pages of the manual. The first definition of a link wins, so these override the
 /// relative paths at the end of each page, which work only in the repository.
@@ -38,7 +38,6 @@ macro_rules! page {
         #[doc = "[guarantees]: crate::guide#other-pages"]
         #[doc = "[levels]: crate::guide#other-pages"]
         #[doc = "[members]: crate::guide#other-pages"]
-        #[doc = "[no-build]: crate::guide#other-pages"]
         #[doc = "[http]: crate::guide#other-pages"]
         #[doc = "[monitoring]: crate::guide#other-pages"]
         #[doc = "[rebuilding]: crate::guide#other-pages"]
@@ -46,7 +45,6 @@ macro_rules! page {
         #[doc = "[security]: crate::guide#other-pages"]
         #[doc = "[performance]: crate::guide#other-pages"]
         #[doc = "[protocol]: crate::guide#other-pages"]
-        #[doc = "[clippy.toml]: crate::guide#other-pages"]
         #[doc = "[examples/jobs.rs]: crate::guide#other-pages"]
         #[doc = ""]
         #[doc = include_str!($file)]

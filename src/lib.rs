@@ -249,12 +249,9 @@ pub mod text {
 /// [`rng`](thunk::Evaluation::rng)). It may depend on nothing else: no clock, no other randomness,
 /// no order of a hash map. It must not depend on the wording of an [`Abort`](transaction::Abort)
 /// either, because nodes of different builds may word a panic or a decoding error differently.
-/// Floating-point functions such as `exp`, `sin` and `powf` differ between processors, so take them
-/// from the `libm` crate instead of the standard library.
 ///
-/// Replicas compare digests of what they evaluated, and a replica whose digest differs stops
-/// serving. [`Registry::evaluate_twice`](thunk::Registry::evaluate_twice) finds such thunks
-/// earlier. Embedded databases use it in debug builds.
+/// Replicas repeat the first calls of each thunk, and abort one whose results differ. They also
+/// compare digests of what they evaluated, and a replica whose digest differs stops serving.
 pub mod thunk {
     #[cfg(feature = "arrow")]
     pub use plimsoll_core::thunk::arrow;

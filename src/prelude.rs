@@ -100,7 +100,7 @@ pub use plimsoll_macros::thunk;
 ///
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let shop = Plimsoll::builder().query::<IsAvailable>().open().await?;
+/// let shop = Plimsoll::builder().table(STOCK).query::<IsAvailable>().open().await?;
 /// assert!(!shop.query(&is_available("anchor")).await?);
 ///
 /// let mut live = shop.live(&is_available("anchor")).await?;

@@ -37,6 +37,7 @@ mod tables;
 mod tight;
 mod tpcc;
 mod upgrade;
+mod waiting;
 
 use plimsoll_sim::internal::bundled;
 use plimsoll_sim::internal::run::{Finished, run};

@@ -49,22 +49,12 @@ fn pin(tx: &mut Evaluation<'_>, count: u64, tags: Vec<u64>) -> Result<(), Abort>
     OPEN.put(tx, (), &(board, first + count))
 }
 
-/// Separately compiled nodes of a new cluster may get a call before they have declared the table.
-fn unless_early(abort: Abort) -> Abort {
-    match abort.to_string().contains("the catalog does not have it") {
-        true => Abort::Refused("the table is not declared yet".to_owned()),
-        false => abort,
-    }
-}
-
 #[thunk]
 fn close(tx: &mut Evaluation<'_>, is_by_index: bool) -> Result<(), Abort> {
     let (board, _) = OPEN.get(tx, ())?.unwrap_or_default();
     OPEN.put(tx, (), &(board + 1, 0))?;
     match is_by_index {
-        true => Note::TABLE
-            .delete_later(tx, Note::BY_BOARD.prefix((board,)))
-            .map_err(unless_early),
+        true => Note::TABLE.delete_later(tx, Note::BY_BOARD.prefix((board,))),
         false => Note::TABLE.delete_later(tx, Note::TABLE.prefix((board,))),
     }
 }
@@ -72,9 +62,7 @@ fn close(tx: &mut Evaluation<'_>, is_by_index: bool) -> Result<(), Abort> {
 #[thunk]
 fn survey(tx: &mut Evaluation<'_>, tag: u64) -> Result<usize, Abort> {
     let range = Note::BY_TAGS.between(..=(tag,));
-    let rows = Note::TABLE
-        .scan_by(tx, &range, 4, Direction::Backward)
-        .map_err(unless_early)?;
+    let rows = Note::TABLE.scan_by(tx, &range, 4, Direction::Backward)?;
     let keys = Note::TABLE.keys_by(tx, &range, 4, Direction::Backward)?;
     let count = Note::TABLE.count(tx, &range, 4)?;
     if count != rows.len() || rows.iter().map(|(key, _)| key).ne(&keys) {
@@ -89,6 +77,8 @@ fn survey(tx: &mut Evaluation<'_>, tag: u64) -> Result<usize, Abort> {
 
 pub(crate) fn with_boards(kit: Kit) -> Kit {
     kit.registered(Note::TABLE)
+        .registered(OPEN)
+        .registered(MISCOUNT)
         // The first board takes two batches.
         .setup(pin(280, Vec::new()))
         .weighted(2, |random| pin(2, vec![random.below(3), random.below(3)]))

@@ -196,7 +196,9 @@ fn shop() -> Kit {
 pub(crate) fn shop_with_coupons<const SHIFT: u64>(share: f64) -> Kit {
     let second = Kit::new()
         .registered(b::Account::TABLE)
-        .registered(PRICES.migrating([("to-cents", b::to_cents)]))
+        .registered(RECEIPTS)
+        .registered(COUNTERS)
+        .registered(PRICES.migrating([("to-cents", b::to_cents)]).online())
         .thunk::<Stock>()
         .thunk::<b::Remind>()
         .thunk::<b::Thank>()
@@ -212,6 +214,8 @@ pub(crate) fn shop_with_coupons<const SHIFT: u64>(share: f64) -> Kit {
         });
     Kit::new()
         .registered(a::Account::TABLE)
+        .registered(RECEIPTS)
+        .registered(COUNTERS)
         .registered(PRICES)
         .setup(stock())
         .thunk::<a::Remind>()

@@ -175,7 +175,8 @@ fn sweep(kit: Kit, seeds: Range<u64>) {
         .clients(3)
         .thunk::<Ring>()
         .setup(fill())
-        .registered(ITEMS.migrating([("count", migrate)]))
+        .registered(TIMERS)
+        .registered(ITEMS.migrating([("count", migrate)]).online())
         .workload(|random| {
             write(
                 16 + random.below(14),

@@ -9,6 +9,7 @@
 )]
 
 mod changes;
+mod edits;
 mod kinds;
 #[allow(dead_code, reason = "other tests use the rest")]
 #[path = "../loopback/mod.rs"]
@@ -167,7 +168,7 @@ fn a_conversion_between_look_alikes_that_an_earlier_release_has_begun_or_finishe
             histories.push(History {
                 past: Some(past),
                 shape,
-                deployment: [Deployment::One, Deployment::Groups, Deployment::Unregistered][number % 3],
+                deployment: [Deployment::One, Deployment::Groups][number % 2],
                 steps: vec![(change, Event::ALL[number % Event::ALL.len()])],
             });
         }

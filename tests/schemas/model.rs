@@ -98,7 +98,7 @@ impl Model {
         }
         // The thunk of level 3 writes the catalog and all rows as 0.2.0 does. That release could store
         // neither an address nor a hash map in a tagged enum.
-        let registry = self.running.registry(true);
+        let registry = self.running.registry();
         let present = Vec::from_iter(registry.tables().map(|table| table.thunk()));
         let registry = registry.without(|thunk| present.contains(thunk));
         self.site.start(registry.clone()).await.unwrap();
@@ -106,6 +106,7 @@ impl Model {
         let thunk = OwnTable {
             table: registry.tables().next().unwrap(),
             build: 0,
+            program: 0,
         }
         .former_thunk();
         let database = self.site.database();
@@ -114,7 +115,7 @@ impl Model {
             .await
             .unwrap();
         self.site.ready().await.unwrap();
-        self.site.start(self.running.registry(true)).await.unwrap();
+        self.site.start(self.running.registry()).await.unwrap();
         self.site.crash().await;
         self.switch_to(self.running).await;
         let is_written = self.is_of_level_3();
@@ -151,9 +152,6 @@ impl Model {
             earlier.level = 4;
             earlier.deploy(&table).unwrap_err();
         }
-        earlier
-            .rows
-            .retain(|key, _| self.site.is_registered() || !is_protected(key));
         self.site.start(Registry::with_builtins()).await.unwrap();
         earlier.load_into(self.site.database()).await;
         self.switch_to(next).await;
@@ -165,7 +163,7 @@ impl Model {
     }
 
     async fn step(&mut self, next: Program, event: Event) {
-        let (before, is_registered) = (self.running, self.site.is_registered());
+        let before = self.running;
         let expect = match next.change.expect() {
             _ if next == before => Expect::TwoWay,
             // A later program may lack a field or a variant only if it is a rollback.
@@ -176,10 +174,6 @@ impl Model {
             }
             expect => expect,
         };
-        // Nothing checks the type of a table that is not registered before it is used.
-        if !is_registered && matches!(expect, Expect::Either | Expect::Refused) {
-            return self.check_unregistered(next).await;
-        }
         let deployed = match event {
             Event::Restore | Event::Import => self.move_under(next, event).await,
             _ => {
@@ -204,7 +198,7 @@ impl Model {
                 self.write([2, 5, 13]).await;
                 self.switch_to(next).await;
             }
-            Event::Rollback if is_registered => {
+            Event::Rollback => {
                 // Rows that the earlier program can read are still those of the model.
                 if self.site.deploy(before).await.is_ok() {
                     self.running = before;
@@ -212,7 +206,7 @@ impl Model {
                 }
                 self.switch_to(next).await;
             }
-            Event::FailedMigration if is_registered && !self.has_migrated => self.migrate().await,
+            Event::FailedMigration if !self.has_migrated => self.migrate().await,
             _ => {}
         }
     }
@@ -224,12 +218,12 @@ impl Model {
     async fn disturb(&mut self, next: Program, event: Event) {
         match event {
             Event::Crash => {
-                let started = self.site.start(next.registry(self.site.is_registered())).await;
+                let started = self.site.start(next.registry()).await;
                 if started.is_ok() {
                     self.site.crash().await;
                 }
             }
-            Event::FailedBuild if self.site.is_registered() => {
+            Event::FailedBuild => {
                 self.site
                     .deploy(Program {
                         extra: Extra::UniqueNames,
@@ -362,29 +356,19 @@ impl Model {
             .await
             .unwrap();
         }
-        if self.site.is_registered() {
-            let entry = |(id, facts): (&u64, &Facts)| match self.running.change {
-                Change::Widened => BY_WIDE_TIME.key((facts.seconds, *id)),
-                _ => BY_TIME.key((facts.seconds as u32, *id)),
-            };
-            let mut wanted: Vec<_> = self.rows.iter().map(entry).collect();
-            wanted.sort();
-            let entries = self
-                .site
-                .database()
-                .scan(KeyRange::prefix("items.".into()), 99)
-                .await
-                .unwrap();
-            assert_eq!(entries.into_iter().map(|(key, _)| key).collect::<Vec<_>>(), wanted);
-        }
-    }
-
-    async fn check_unregistered(&self, program: Program) {
-        // Serde hides a missing alias in what it buffers.
-        let is_buffered = matches!(program.shape, Shape::Tagged | Shape::Untagged | Shape::Flattened);
-        if program.change != Change::Misnamed || !is_buffered {
-            let _refusal = self.read_as(program).await;
-        }
+        let entry = |(id, facts): (&u64, &Facts)| match self.running.change {
+            Change::Widened => BY_WIDE_TIME.key((facts.seconds, *id)),
+            _ => BY_TIME.key((facts.seconds as u32, *id)),
+        };
+        let mut wanted: Vec<_> = self.rows.iter().map(entry).collect();
+        wanted.sort();
+        let entries = self
+            .site
+            .database()
+            .scan(KeyRange::prefix("items.".into()), 99)
+            .await
+            .unwrap();
+        assert_eq!(entries.into_iter().map(|(key, _)| key).collect::<Vec<_>>(), wanted);
     }
 
     async fn check_jobs(&mut self, planned: u64) {

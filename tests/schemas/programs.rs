@@ -168,7 +168,7 @@ impl Program {
         }
     }
 
-    pub(crate) fn registry(self, is_registered: bool) -> Registry {
+    pub(crate) fn registry(self) -> Registry {
         let mut registry = Registry::with_builtins();
         registry
             .register::<Save>()
@@ -182,9 +182,8 @@ impl Program {
             _ => registry.register::<PayEdited>(),
         }
         .unwrap();
-        if is_registered {
-            registry.table(self.items().definition(self.extra)).unwrap();
-        }
+        registry.table(self.items().definition(self.extra)).unwrap();
+        registry.table(RUNS).unwrap();
         registry
     }
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use plimsoll::prelude::*;
-use plimsoll::runtime::{OpenError, TableError};
+use plimsoll::runtime::{OpenError, Standing, TableError};
 use plimsoll::thunk::Registry;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use crate::loopback::Cluster;
 use crate::programs::{Program, listed};
 
-listed!(Deployment: Unregistered One Three Groups Rolling Upgraded);
+listed!(Deployment: One Three Groups Rolling Upgraded);
 
 const DEADLINE: Duration = Duration::from_secs(120);
 
@@ -38,10 +38,6 @@ impl Site {
 
     pub(crate) fn database(&self) -> &Plimsoll {
         self.open[0].as_ref().unwrap()
-    }
-
-    pub(crate) fn is_registered(&self) -> bool {
-        self.deployment != Deployment::Unregistered
     }
 
     /// Restarts every process, one at a time. The error is a refusal.
@@ -71,6 +67,21 @@ impl Site {
         Ok(())
     }
 
+    /// The same, and a cluster must have switched to the program too.
+    pub(crate) async fn start_unless_refused(&mut self, registry: Registry) -> Result<(), String> {
+        self.start(registry).await?;
+        while self.cluster.is_some() {
+            for node in self.open.iter().flatten() {
+                match node.replicas().await.pop().map(|status| status.standing) {
+                    Some(Standing::Switching { refusal: Some(why) }) => return Err(why),
+                    Some(Standing::Serving) => return Ok(()),
+                    _ => sleep(Duration::from_millis(20)).await,
+                }
+            }
+        }
+        Ok(())
+    }
+
     async fn open_one(&self, node: u32, registry: Registry) -> Result<Plimsoll, OpenError> {
         if let Some(cluster) = &self.cluster {
             return cluster
@@ -93,7 +104,7 @@ impl Site {
     }
 
     pub(crate) async fn deploy(&mut self, program: Program) -> Result<(), String> {
-        self.start(program.registry(self.is_registered())).await?;
+        self.start(program.registry()).await?;
         self.ready().await
     }
 

@@ -96,7 +96,12 @@ impl Stepped {
     }
 
     fn maintain(&mut self, table: &Definition, arguments: Value) -> Result<(), String> {
-        let former = OwnTable { table, build: 0 }.former_thunk();
+        let former = OwnTable {
+            table,
+            build: 0,
+            program: 0,
+        }
+        .former_thunk();
         let thunk = if self.level > 3 { table.thunk() } else { former };
         self.evaluate(
             Registry::with_builtins()

@@ -24,7 +24,6 @@ const BY_EMAIL: Table<String, ()> = Table::new("users.by-email");
 const UNDECLARED: IndexedTable<u64, User> =
     PLAIN.indexed(|_, user: &User, entries| entries.unique(BY_EMAIL, &user.email, &()));
 const UNIQUE: IndexedTable<u64, User> = UNDECLARED.declaring(&[BY_EMAIL.index(1)]);
-const RETIRED: IndexedTable<u64, User> = UNDECLARED.declaring(&[BY_EMAIL.index(1)]);
 const LOWER: IndexedTable<u64, User> = PLAIN
     .indexed(|_, user: &User, entries| entries.unique(BY_EMAIL, &user.email.to_lowercase(), &()))
     .declaring(&[BY_EMAIL.index(2)]);
@@ -112,16 +111,14 @@ async fn an_index_is_built_over_old_rows_through_a_crash_then_changed_and_droppe
     assert!(entries.len() == 2_000 && entries.iter().all(|(email, ())| !email.contains('U')));
     database.shutdown().await;
 
-    for dropped in [Definition::from(RETIRED), PLAIN.into()] {
-        let database = deploy(folder.path(), dropped).await.unwrap();
-        database.submit(&save(0, 1_500, email("u1"))).await.unwrap();
-        assert_eq!(database.table_ready("users").await.unwrap().indexes, []);
-        assert_eq!(
-            (all(&database, BY_EMAIL).await.len(), all(&database, PLAIN).await.len()),
-            (0, 2_000)
-        );
-        database.shutdown().await;
-    }
+    let database = deploy(folder.path(), PLAIN).await.unwrap();
+    database.submit(&save(0, 1_500, email("u1"))).await.unwrap();
+    assert_eq!(database.table_ready("users").await.unwrap().indexes, []);
+    assert_eq!(
+        (all(&database, BY_EMAIL).await.len(), all(&database, PLAIN).await.len()),
+        (0, 2_000)
+    );
+    database.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -22,7 +22,6 @@ const PLAIN: Table<u64, Member> = Table::new("members");
 const RULE: IndexedTable<u64, Member> =
     PLAIN.indexed(|_, member: &Member, entries| entries.unique(BY_NAME, &member.name, &()));
 const INDEXED: IndexedTable<u64, Member> = RULE.declaring(&[BY_NAME.index(1)]);
-const RETIRED: IndexedTable<u64, Member> = RULE.declaring(&[BY_NAME.index(1)]);
 
 /// The same thunk in each build of the program, which has only its own definition of the table.
 #[derive(Serialize, Deserialize)]
@@ -38,8 +37,7 @@ impl<const BUILD: u8> Thunk for Join<BUILD> {
         let name = format!("m{}", self.0);
         match BUILD {
             0 => PLAIN.put(tx, self.0, &Member { name }),
-            1 => INDEXED.put(tx, self.0, &Member { name }),
-            _ => RETIRED.put(tx, self.0, &Member { name }),
+            _ => INDEXED.put(tx, self.0, &Member { name }),
         }
     }
 }
@@ -62,8 +60,7 @@ async fn open(cluster: &Cluster, node: u32, build: u8) -> Plimsoll {
         let builder = cluster.node(node, cluster.credentials(Some(node))).deadline(PATIENCE);
         let (builder, table): (_, Definition) = match build {
             0 => (builder.thunk::<Join<0>>(), PLAIN.into()),
-            1 => (builder.thunk::<Join<1>>(), INDEXED.into()),
-            _ => (builder.thunk::<Join<2>>(), RETIRED.into()),
+            _ => (builder.thunk::<Join<1>>(), INDEXED.into()),
         };
         opened = builder.thunk::<Wait>().table(table).open().await.ok();
         opened.is_some()
@@ -85,7 +82,7 @@ async fn an_index_comes_and_goes_once_most_nodes_have_the_definition() {
         .thunk::<Join<0>>();
     let client = (1..=3).fold(client, |client, node| client.node(node, cluster.address(node)));
     let (client, mut count) = (client.open().await.unwrap(), 0);
-    for (build, indexes_before, indexes_after) in [(1, 0, 1), (2, 1, 0), (0, 0, 0)] {
+    for (build, indexes_before, indexes_after) in [(1, 0, 1), (0, 1, 0)] {
         for node in 1..=3 {
             let state = client.row(STRICT, TABLES, "members").await.unwrap().unwrap();
             assert!(

@@ -28,9 +28,12 @@ mod queries;
 mod ranges;
 mod raw_writes;
 mod rebuilds;
+mod registered;
 mod rows;
 mod schedule;
+mod scoped_jobs;
 mod staged;
+mod waiting;
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};

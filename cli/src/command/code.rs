@@ -160,7 +160,7 @@ fn of_builds(builds: &BTreeMap<NodeId, BuildStatus>) -> Vec<String> {
         let part = match active {
             Some(active) if active == own => "is active".to_owned(),
             Some(active) => format!("follows build {active}"),
-            None => is_mixed.then(|| "evaluates, because no build is active; edit no thunk".to_owned())?,
+            None => is_mixed.then(|| "is not active, and nor is any other; see `--build-name`".to_owned())?,
         };
         Some(format!("build {own} on {} {part}", names(nodes).join(" ")))
     });

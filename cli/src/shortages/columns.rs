@@ -78,6 +78,7 @@ impl Cluster {
             })
             .evaluation_threads(2)
             .deadline(TIME_MAX)
+            .table(NOTES)
             .thunks::<(Fill, Edit)>()
             .query::<TextOf>();
         for peer in (1..=3).filter(|peer| *peer != node) {

@@ -149,7 +149,10 @@ impl Kit {
             if scenario.features.live_queries {
                 registry.query::<Neighbours>().expect("its name is free");
             }
-            registry.seal();
+            // A kit that registers nothing but its workloads does not stand for a whole program.
+            if kinds.program.is_some() || !kinds.registered.is_empty() {
+                registry.seal();
+            }
             if self.has_builds() {
                 registry.set_build(number);
             }

@@ -1,5 +1,5 @@
 //! Finds the edits that a table's definition does not show, by reading its rows: those of a type
-//! that sampling cannot see through, and those of a handwritten rule. Tests: `tests/table/edits.rs`.
+//! that sampling cannot see through, and those of a handwritten rule. Tests: `tests/schemas/edits.rs`.
 
 use std::sync::Weak;
 use std::time::Duration;

@@ -88,7 +88,7 @@ fn enqueue<A: Action>(action: &A, tx: &mut Evaluation<'_>, at: Hlc, key: Option<
     tx.check_actions("enqueues an action")?;
     tx.check_enqueuable(A::NAME, crate::names::type_name::<A>)?;
     let action = pending(A::NAME, encode(action), at.max(tx.now().hlc))?;
-    tx.add_action(&action, key, A::THEN.is_some())
+    tx.keeping_books(|tx| tx.add_action(&action, key, A::THEN.is_some()))
 }
 
 /// An action that has had no attempt. A time in the past would look like a worker that is late.

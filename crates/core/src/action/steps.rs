@@ -380,7 +380,7 @@ fn conclude<A: Action>(tx: &mut Evaluation<'_>, ending: Ending<'_>) -> Result<()
     } = ending;
     let Some(then) = A::THEN else {
         return match result {
-            Ok(_) => tx.set_action(id, None),
+            Ok(_) => tx.unbind(id.0, false).and_then(|()| tx.set_action(id, None)),
             Err(failed) => tx.set_action(id, Some(&parked(action, failed.to_string()))),
         };
     };
@@ -402,6 +402,7 @@ fn conclude<A: Action>(tx: &mut Evaluation<'_>, ending: Ending<'_>) -> Result<()
     match delivery {
         Delivery::Call => {
             tx.descend_from(id.0, None);
+            tx.inherit(id.0, true)?;
             tx.call(&then).map(drop)
         }
         Delivery::Job => {

@@ -184,12 +184,14 @@ impl DeleteLater {
     fn schedule(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
         let soon = evaluation.now().hlc.minus(BACKDATED);
         let call = (ThunkId::of::<Self>(), self);
-        match (evaluation.next_batch(), evaluation.parent()) {
-            (Some(next), _) => evaluation.schedule_as(next.id, next.due, call),
+        let (job, due) = match (evaluation.next_batch(), evaluation.parent()) {
+            (Some(next), _) => (next.id, next.due),
             // The range is noted under the job's id.
-            (None, Some(job)) if codec::follows(Rules::Level7) => evaluation.schedule_as(job, soon, call),
-            (None, _) => evaluation.schedule(soon, self).map(drop),
-        }
+            (None, Some(job)) if codec::follows(Rules::Level7) => (job, soon),
+            (None, _) => return evaluation.schedule(soon, self).map(drop),
+        };
+        evaluation.schedule_as(job, due, call)?;
+        evaluation.bind(job)
     }
 
     /// The keys to delete for a row or an entry of the range.

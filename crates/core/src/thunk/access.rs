@@ -55,6 +55,13 @@ impl<'a> Touch<'a> {
         }
     }
 
+    pub(super) fn is_within(self, ranges: &[KeyRange]) -> bool {
+        match self {
+            Self::Scans(range) => range.is_empty() || ranges.iter().any(|allowed| allowed.covers(range)),
+            Self::Reads(key) | Self::Writes(key) => ranges.iter().any(|allowed| allowed.contains(key)),
+        }
+    }
+
     pub(super) fn is_in(self, group: GroupId, view: &dyn View) -> bool {
         match self {
             Self::Reads(key) | Self::Writes(key) => view.is_in(group, key),

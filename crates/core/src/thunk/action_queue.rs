@@ -36,11 +36,14 @@ impl ActionId {
     /// The same as for [`enqueue`](crate::action::Action::enqueue).
     pub fn cancel(self, tx: &mut Evaluation<'_>) -> Result<bool, Abort> {
         tx.check_actions("cancels an action")?;
-        let is_untouched = tx.action(self)?.is_some_and(|action| action.leases == 0);
-        if is_untouched {
-            tx.set_action(self, None)?;
-        }
-        Ok(is_untouched)
+        tx.keeping_books(|tx| {
+            let is_untouched = tx.action(self)?.is_some_and(|action| action.leases == 0);
+            if is_untouched {
+                tx.unbind(self.0, true)?;
+                tx.set_action(self, None)?;
+            }
+            Ok(is_untouched)
+        })
     }
 
     fn bytes(self) -> [u8; 16] {
@@ -257,9 +260,15 @@ impl Evaluation<'_> {
         });
         let replaces_failed = has_then && self.has_short_leases();
         let is_free = |found: Option<Pending>| found.is_none_or(|found| replaces_failed && found.due.is_none());
-        if key.is_none() || is_free(self.action(id)?) {
-            self.set_action(id, Some(action))?;
+        if key.is_some() {
+            let found = self.action(id)?;
+            if !is_free(found.clone()) {
+                return Ok(id);
+            }
+            self.unbind(id.0, found.is_some())?;
         }
+        self.set_action(id, Some(action))?;
+        self.bind(id.0)?;
         Ok(id)
     }
 
@@ -342,7 +351,10 @@ impl Evaluation<'_> {
     /// Removes an action even if it has begun, and returns whether there was one.
     pub(super) fn drop_action(&mut self, id: ActionId) -> Result<bool, Abort> {
         match self.action(id)? {
-            Some(_) => self.set_action(id, None).map(|()| true),
+            Some(_) => {
+                self.unbind(id.0, true)?;
+                self.set_action(id, None).map(|()| true)
+            }
             None => Ok(false),
         }
     }

@@ -9,6 +9,7 @@ mod locks;
 mod random;
 mod raw;
 mod registered;
+mod scope;
 
 use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
@@ -44,11 +45,15 @@ pub(crate) type SharedIndexes = std::sync::Arc<[(&'static str, &'static str)]>;
 pub struct Evaluation<'a> {
     view: Metered<'a>,
     access: Access<'a>,
-    rules: Rules,
+    pub(super) rules: Rules,
     pub(crate) is_marked: bool,
     /// What the program may use; `None` for Plimsoll's own thunks, and before level 7.
     pub(crate) manifest: Option<&'a Manifest>,
     locks: Option<Box<locks::Locks>>,
+    /// The scope of the client that has scheduled this job, or enqueued this action.
+    inherited: Option<scope::Scope>,
+    /// Whether the schedule is being changed for the program, which no scope limits.
+    keeps_books: bool,
     /// The thunk of the record, and the one that runs at the moment.
     submitted: &'a ThunkId,
     thunk: ThunkId,
@@ -100,6 +105,8 @@ impl<'a> Evaluation<'a> {
             is_marked: invocation.is_marked,
             manifest: None,
             locks: None,
+            inherited: None,
+            keeps_books: false,
             submitted: invocation.thunk,
             thunk: invocation.thunk.clone(),
             id: invocation.id,

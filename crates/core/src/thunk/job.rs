@@ -48,9 +48,11 @@ pub(super) const ACTIONS_LEASED: &str = "~plimsoll.actions.leased";
 pub(super) const ACTIONS_KEPT: &str = "~plimsoll.actions.kept";
 /// The totals of the attempts that have ended, by name and shard. From level 6.
 pub(super) const ATTEMPTS: &str = "~plimsoll.attempts";
+/// The scope of keys of the client that has scheduled a job or an action, by id. From level 7.
+const SCOPES: &str = "~plimsoll.scopes";
 
 /// The tables whose keys are placed by their shards.
-const SHARDED: [&str; 11] = [
+const SHARDED: [&str; 12] = [
     JOBS,
     FAILURES,
     DUE,
@@ -62,6 +64,7 @@ const SHARDED: [&str; 11] = [
     ACTIONS_LEASED,
     ACTIONS_KEPT,
     ATTEMPTS,
+    SCOPES,
 ];
 
 /// Jobs fall into so many shards, by the last byte of their ids. Every key of a job ends with that
@@ -147,6 +150,10 @@ impl JobId {
 
     pub(super) fn shard(self) -> u8 {
         self.0 as u8 % SHARDS
+    }
+
+    pub(super) fn scope_key(self) -> Key {
+        key_in(SCOPES, &[&self.0.to_be_bytes()])
     }
 
     pub(super) fn of_job_key(key: &Key) -> Option<Self> {

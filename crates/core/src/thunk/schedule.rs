@@ -39,7 +39,8 @@ impl Evaluation<'_> {
         self.check_schedulable(&ThunkId::of::<T>(), type_name::<T>)?;
         let job = job_of(ThunkId::of::<T>(), thunk, at, None)?;
         let id = self.next_job_id(&job.name, &job.arguments);
-        self.put_job(id, &job)?;
+        self.keeping_books(|this| this.put_job(id, &job))?;
+        self.bind(id)?;
         Ok(id)
     }
 
@@ -106,8 +107,10 @@ impl Evaluation<'_> {
         if job.due < now {
             job = job.after(now).expect("the job recurs");
         }
-        if let Some(before) = self.job(id)? {
-            self.remove_job(id, &before)?;
+        let before = self.keeping_books(|this| this.job(id))?;
+        self.unbind(id, before.is_some())?;
+        if let Some(before) = before {
+            self.keeping_books(|this| this.remove_job(id, &before))?;
             let is_overdue_run = |first: Hlc| {
                 let since = before.due.unix_millis().checked_sub(first.unix_millis());
                 before.due <= now && since.is_some_and(|ms| u128::from(ms).is_multiple_of(period.as_millis()))
@@ -116,19 +119,22 @@ impl Evaluation<'_> {
                 job.due = before.due;
             }
         }
-        self.put_job(id, &job)?;
+        self.keeping_books(|this| this.put_job(id, &job))?;
+        self.bind(id)?;
         Ok(id)
     }
 
-    /// Schedules one of Plimsoll's own thunks, in place of the job with this id.
+    /// Schedules one of Plimsoll's own thunks, in place of the job with this id. Its scope stays.
     pub(crate) fn schedule_as<T: Serialize + DeserializeOwned>(
         &mut self,
         id: JobId,
         at: Hlc,
         (thunk, arguments): (ThunkId, &T),
     ) -> Result<(), Abort> {
-        self.unschedule(id)?;
-        self.put_job(id, &job_of(thunk, arguments, at, None)?)
+        self.keeping_books(|this| {
+            this.unschedule(id)?;
+            this.put_job(id, &job_of(thunk, arguments, at, None)?)
+        })
     }
 
     /// Cancels a job, and removes the record of its failure if there is one. Returns whether the
@@ -138,9 +144,17 @@ impl Evaluation<'_> {
     ///
     /// This transaction is not [open](Thunk::FINDS_KEYS).
     pub fn cancel(&mut self, id: JobId) -> Result<bool, Abort> {
-        let was_waiting = self.unschedule(id)?;
-        crate::table::deletion::release(self, id)?;
-        Ok(was_waiting)
+        self.check_open("cancels a job")?;
+        self.keeping_books(|this| {
+            let had_failed = this.rules >= Rules::Level7 && this.failure(id)?.is_some();
+            let was_waiting = this.unschedule(id)?;
+            // An action may have this id too, and keeps its scope.
+            if was_waiting || had_failed {
+                this.unbind(id, true)?;
+            }
+            crate::table::deletion::release(this, id)?;
+            Ok(was_waiting)
+        })
     }
 
     fn unschedule(&mut self, id: JobId) -> Result<bool, Abort> {
@@ -177,7 +191,8 @@ impl Evaluation<'_> {
             self.take_kept_action(run.id)?;
         }
         self.descend_from(run.id, job.period.map(|_| job.due));
-        self.replace_job(run.id, &job, job.after(self.now().hlc))
+        self.replace_job(run.id, &job, job.after(self.now().hlc))?;
+        self.inherit(run.id, job.period.is_none())
     }
 
     /// Begins a [chained](super::Keys::Batch) run, and returns the arguments of its batch.

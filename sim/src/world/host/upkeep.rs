@@ -68,7 +68,14 @@ impl Host {
         keeper.is_declaring = matches!(chore, Chore::Declare(..));
         let call = match chore {
             Chore::Read(mode, query) => Call::Read { mode, query },
-            Chore::Declare(table) => submit(OwnTable { table, build }.declaration(None))?,
+            Chore::Declare(table) => submit(
+                OwnTable {
+                    table,
+                    build,
+                    program: build,
+                }
+                .declaration(Findings::default()),
+            )?,
             Chore::Wake(wake) => submit((ThunkId::of::<Administer>(), client::arguments(&wake).ok()?))?,
             Chore::Rest(pause) => {
                 keeper.due_us = time_us + pause.as_micros() as u64;

@@ -22,12 +22,24 @@ use super::load;
 use super::new_order::{NO_SUCH_ITEM, NewOrder};
 use super::order_status::OrderStatus;
 use super::payment::Payment;
+use super::schema;
 use super::stock_level::StockLevel;
 use super::{Dice, Scale, Seeded, percent};
 
 /// The thunks of all transactions.
 pub fn with_thunks(builder: Builder) -> Builder {
     builder
+        .table(schema::WAREHOUSE)
+        .table(schema::DISTRICT)
+        .table(schema::CUSTOMER)
+        .table(schema::CUSTOMER_BY_NAME)
+        .table(schema::ORDER)
+        .table(schema::ORDER_BY_CUSTOMER)
+        .table(schema::NEW_ORDER)
+        .table(schema::ORDER_LINE)
+        .table(schema::STOCK)
+        .table(schema::ITEM)
+        .table(schema::HISTORY)
         .thunk::<NewOrder>()
         .thunk::<Payment>()
         .thunk::<Delivery>()

@@ -87,5 +87,5 @@ pub(crate) fn release(evaluation: &mut Evaluation<'_>, job: JobId) -> Result<(),
 fn store(evaluation: &mut Evaluation<'_>, pending: &Vec<(JobId, KeyRange)>) -> Result<(), Abort> {
     let value = (!pending.is_empty()).then(|| plain_value(pending));
     evaluation.recent.get_mut().has_no_deletions = false;
-    evaluation.free_of_charge(|evaluation| evaluation.write_own(&KEY, value))
+    evaluation.free_of_charge(|this| this.keeping_books(|this| this.write_own(&KEY, value)))
 }

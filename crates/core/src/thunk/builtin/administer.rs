@@ -38,6 +38,11 @@ impl Thunk for Administer {
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<u64, Abort> {
         evaluation.check_open("changes the catalog or the schedule")?;
+        if evaluation.is_confined() && matches!(self, Self::Load(_) | Self::Restore(..)) {
+            // It could make up a job, which would run outside its scope.
+            let why = "a client with a scope of keys cannot load the catalog or the schedule";
+            return Err(Abort::Refused(why.to_owned()));
+        }
         if let Self::Restore(fence, _) = self {
             restore::check_holds(evaluation, fence)?;
         }

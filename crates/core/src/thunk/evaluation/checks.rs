@@ -15,6 +15,9 @@ impl Evaluation<'_> {
         if self.locks.is_some() {
             self.meet_locks(key)?;
         }
+        if self.inherited.is_some() {
+            self.check_inherited(touch)?;
+        }
         let is_plainly_allowed = takes_shortcuts()
             && key.len() <= KEY_BYTES_MAX
             && match &self.access {
@@ -30,6 +33,7 @@ impl Evaluation<'_> {
 
     fn check_closely(&mut self, touch: Touch<'_>) -> Result<(), Abort> {
         let key = touch.key();
+        let is_bookkeeping = self.is_bookkeeping(touch);
         let is_allowed = match &mut self.access {
             Access::Declared(footprint) | Access::Discovered(footprint) => touch.is_declared_by(footprint),
             _ if key.is_system() => return Err(self.fail(system_key(&self.thunk, key))),
@@ -38,10 +42,7 @@ impl Evaluation<'_> {
                 return Err(self.fail(Abort::Malformed(text)));
             }
             Access::Reading => true,
-            Access::Within(ranges, _) => match touch {
-                Touch::Scans(range) => range.is_empty() || ranges.iter().any(|allowed| allowed.covers(range)),
-                Touch::Reads(_) | Touch::Writes(_) => ranges.iter().any(|allowed| allowed.contains(key)),
-            },
+            Access::Within(ranges, _) => is_bookkeeping || touch.is_within(ranges),
             Access::Noted(found) => {
                 if !touch.is_declared_by(found) {
                     *found = touch.added_to(std::mem::take(found));

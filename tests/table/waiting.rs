@@ -1,0 +1,246 @@
+//! Calls wait for migrations and for `delete_later`, and so never meet half of either.
+
+use std::path::Path;
+use std::time::Duration;
+
+use plimsoll::prelude::*;
+use plimsoll::runtime::{Builder, SubmitError};
+use plimsoll::schedule::JOBS;
+use plimsoll::table::Definition;
+use plimsoll::table::catalog::TABLES;
+use serde::{Deserialize, Serialize};
+
+use super::{STRICT, all, also_with_groups, builder, until};
+
+const ROWS: u64 = 3_000;
+const PRICES: Table<u64, u64> = Table::new("prices");
+const COPIES: Table<u64, u64> = Table::new("copies");
+const OTHERS: Table<u64, u64> = Table::new("others");
+
+#[thunk]
+fn stock(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
+    (0..ROWS).try_for_each(|id| PRICES.put(tx, id, &3))
+}
+
+#[thunk]
+fn read(tx: &mut Evaluation<'_>, table: usize) -> Result<Option<u64>, Abort> {
+    // A thunk that ignores the error must wait all the same.
+    Ok([PRICES, COPIES, OTHERS][table].get(tx, ROWS - 1).unwrap_or(Some(0)))
+}
+
+#[query]
+fn last_price(db: &mut Evaluation<'_>) -> Result<Option<u64>, Abort> {
+    PRICES.get(db, ROWS - 1)
+}
+
+/// Fails at a price of 0.
+fn to_cents(tx: &mut Evaluation<'_>, id: u64, euros: u64) -> Result<(), Abort> {
+    if euros == 0 {
+        return Err(Abort::Refused("no price".into()));
+    }
+    PRICES.put(tx, id, &(100 * euros))?;
+    COPIES.put(tx, id, &euros)
+}
+
+fn shop(folder: &Path, prices: impl Into<Definition>) -> Builder {
+    let tables = builder().folder(folder).table(prices).table(COPIES).table(OTHERS);
+    tables.thunks::<(Stock, Read)>().query::<LastPrice>()
+}
+
+/// A shop whose migration will fail at this row, if any.
+async fn stocked(fails_at: Option<u64>) -> tempfile::TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    let database = shop(folder.path(), PRICES).open().await.unwrap();
+    database.submit(&stock()).await.unwrap();
+    if let Some(id) = fails_at {
+        database.submit(&PRICES.putting(id, &0).unwrap()).await.unwrap();
+    }
+    database.shutdown().await;
+    folder
+}
+
+fn waits<T: std::fmt::Debug>(ended: Result<T, SubmitError>) -> bool {
+    // On a loaded machine the deadline may end an attempt that is under way.
+    ended.is_err_and(|error| !matches!(error, SubmitError::Aborted { .. }))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_database_opens_with_its_migration_done() {
+    let folder = stocked(None).await;
+    let migrating = PRICES.migrating([("cents", to_cents)]);
+    let database = shop(folder.path(), migrating).open().await.unwrap();
+    assert_eq!(database.submit(&read(0)).await.unwrap().output, Some(300));
+    assert_eq!(database.submit(&read(1)).await.unwrap().output, Some(3));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_migration_keeps_its_tables_until_a_tool_has_corrected_the_row() {
+    let folder = stocked(Some(ROWS - 10)).await;
+    let migrating = || PRICES.migrating([("cents", to_cents)]);
+    let impatient = shop(folder.path(), migrating()).deadline(Duration::from_secs(2));
+    let database = impatient.open().await.unwrap();
+    database.table_ready("prices").await.unwrap_err();
+    let (own, copy, query) = (read(0), read(1), last_price());
+    let (own, copy, query) = tokio::join!(database.submit(&own), database.submit(&copy), database.query(&query));
+    assert!(waits(own) && waits(copy) && query.is_err());
+    until("another table is served", async || {
+        database.submit(&read(2)).await.is_ok()
+    })
+    .await;
+    database.shutdown().await;
+
+    let error = shop(folder.path(), PRICES).open().await.unwrap_err().to_string();
+    assert!(error.contains("migration cents has passed"), "{error}");
+
+    let database = shop(folder.path(), migrating()).open().await.unwrap();
+    database.submit(&PRICES.putting(ROWS - 10, &3).unwrap()).await.unwrap();
+    database.shutdown().await;
+    let database = shop(folder.path(), migrating()).open().await.unwrap();
+    database.table_ready("prices").await.unwrap();
+    assert_eq!(database.query(&last_price()).await.unwrap(), Some(300));
+    assert!(all(&database, PRICES).await.iter().all(|(_, cents)| *cents == 300));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_migration_that_has_changed_nothing_or_is_online_holds_nobody_up_after_a_rollback() {
+    for (fails_at, is_online) in [(0, false), (ROWS - 10, true)] {
+        let folder = stocked(Some(fails_at)).await;
+        let migrating = PRICES.migrating([("cents", to_cents)]);
+        let migrating = if is_online { migrating.online() } else { migrating };
+        let database = shop(folder.path(), migrating).open().await.unwrap();
+        database.table_ready("prices").await.unwrap_err();
+        if is_online {
+            assert_eq!(database.submit(&read(0)).await.unwrap().output, Some(3));
+        }
+        database.shutdown().await;
+        let database = shop(folder.path(), PRICES).open().await.unwrap();
+        assert_eq!(database.submit(&read(0)).await.unwrap().output, Some(3));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_step_that_is_not_deterministic_is_refused_before_it_changes_a_row() {
+    let folder = stocked(None).await;
+    let random = PRICES.migrating([("codes", |tx, id, _| {
+        PRICES.put(tx, id, &uuid::Uuid::new_v4().as_u64_pair().0)
+    })]);
+    let error = shop(folder.path(), random).open().await.unwrap_err().to_string();
+    assert!(error.contains("is not deterministic"), "{error}");
+
+    let drawn = PRICES.migrating([("codes", |tx, id, _| {
+        let code = tx.uuid().as_u64_pair().0;
+        PRICES.put(tx, id, &code)
+    })]);
+    let database = shop(folder.path(), drawn).open().await.unwrap();
+    assert_eq!(database.table_ready("prices").await.unwrap().migrations[0].rows, ROWS);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_migration_runs_at_a_time() {
+    let folder = stocked(None).await;
+    let database = shop(folder.path(), PRICES.migrating([("cents", to_cents)]))
+        .open()
+        .await
+        .unwrap();
+    database.table_ready("prices").await.unwrap();
+    database.shutdown().await;
+
+    // Each adds the last row of the other table, which changes only in that one's last batch.
+    let prices = PRICES.migrating([("sum", |tx, id, own| {
+        let other = COPIES.get(tx, ROWS - 1)?.unwrap_or(0);
+        PRICES.put(tx, id, &(own + other))
+    })]);
+    let copies = COPIES.migrating([("sum", |tx, id, own| {
+        let other = PRICES.get(tx, 0)?.unwrap_or(0) + PRICES.get(tx, ROWS - 1)?.unwrap_or(0);
+        COPIES.put(tx, id, &(own + other))
+    })]);
+    let database = builder().folder(folder.path()).table(prices).table(copies);
+    let database = database.open().await.unwrap();
+    for table in ["prices", "copies"] {
+        database.table_ready(table).await.unwrap();
+    }
+    let (prices, copies) = (all(&database, PRICES).await, all(&database, COPIES).await);
+    let pairs = prices.iter().zip(&copies).map(|(price, copy)| (price.1, copy.1));
+    let pairs = Vec::from_iter(std::collections::BTreeSet::from_iter(pairs));
+    assert!(pairs == [(303, 609)] || pairs == [(903, 603)], "{pairs:?}");
+    assert!(
+        database
+            .row(STRICT, TABLES, "prices")
+            .await
+            .unwrap()
+            .unwrap()
+            .is_settled()
+    );
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize, Row)]
+#[row(table = "mail", key = (user, number))]
+struct Mail {
+    user: u64,
+    number: u64,
+    #[row(index)]
+    folder: u8,
+}
+
+#[thunk]
+fn deliver(tx: &mut Evaluation<'_>, numbers: std::ops::Range<u64>) -> Result<(), Abort> {
+    let (user, folder) = (7, 1);
+    numbers
+        .into_iter()
+        .try_for_each(|number| Mail { user, number, folder }.save(tx))
+}
+
+#[thunk]
+fn empty(tx: &mut Evaluation<'_>, is_by_index: bool, then_deliver: bool) -> Result<(), Abort> {
+    let range = match is_by_index {
+        true => Mail::BY_FOLDER.prefix((1,)),
+        false => Mail::TABLE.prefix((7,)),
+    };
+    Mail::TABLE.delete_later(tx, range)?;
+    match then_deliver {
+        true => tx.call(&deliver(ROWS..ROWS + 1)),
+        false => Ok(()),
+    }
+}
+
+async fn inbox() -> Plimsoll {
+    let database = builder().table(Mail::TABLE).thunks::<(Deliver, Empty)>();
+    database.open().await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_row_that_is_written_after_delete_later_stays() {
+    let database = inbox().await;
+    // The second is a row that exists, and whose entry does not change.
+    for (is_by_index, number) in [(false, ROWS), (true, ROWS), (true, ROWS - 1)] {
+        database.submit(&deliver(0..ROWS)).await.unwrap();
+        database.submit(&empty(is_by_index, false)).await.unwrap();
+        database.submit(&deliver(number..number + 1)).await.unwrap();
+        until("the job ends", async || all(&database, JOBS).await.is_empty()).await;
+        let left = Vec::from_iter(all(&database, Mail::TABLE).await.into_iter().map(|(key, _)| key));
+        assert_eq!(left, [(7, number)]);
+        assert_eq!(database.check_indexes("mail").await.unwrap().faults, 0);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_short_list_goes_at_once_and_only_that_can_be_refilled_in_the_same_transaction() {
+    let database = inbox().await;
+    database.submit(&deliver(0..100)).await.unwrap();
+    database.submit(&empty(true, true)).await.unwrap();
+    assert_eq!(all(&database, JOBS).await, []);
+    assert_eq!(all(&database, Mail::TABLE).await.len(), 1);
+
+    database.submit(&deliver(0..ROWS)).await.unwrap();
+    let error = database.submit(&empty(false, true)).await.unwrap_err().to_string();
+    assert!(error.contains("write it in a later transaction"), "{error}");
+    assert_eq!(all(&database, Mail::TABLE).await.len() as u64, ROWS + 1);
+}
+
+also_with_groups!(
+    a_database_opens_with_its_migration_done,
+    a_failed_migration_keeps_its_tables_until_a_tool_has_corrected_the_row,
+    one_migration_runs_at_a_time,
+    a_row_that_is_written_after_delete_later_stays,
+    a_short_list_goes_at_once_and_only_that_can_be_refilled_in_the_same_transaction,
+);

@@ -63,7 +63,13 @@ fn book(tx: &mut Evaluation<'_>, count: i64) -> Result<i64, Abort> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refusal_has_a_type_and_nothing_that_was_written_before_it_takes_effect() {
-    let database = crate::shape::builder().thunk::<Book>().open().await.unwrap();
+    let database = crate::shape::builder()
+        .thunk::<Book>()
+        .table(ACCOUNTS)
+        .table(NOTES)
+        .open()
+        .await
+        .unwrap();
     assert_eq!(database.submit(&book(2)).await.unwrap().output, 1);
     let refused = database.submit(&book(2)).await.unwrap_err();
     assert_eq!(refused.reason(), Some(NoSeat::TooFew { left: 1 }));
@@ -96,7 +102,13 @@ fn a_function_is_a_thunk_with_its_name_its_version_and_its_keys() {
 #[tokio::test(flavor = "multi_thread")]
 async fn it_is_submitted_like_any_other() {
     let builder = crate::shape::builder().thunk::<MoveMoney>().thunk::<CopyFirst>();
-    let database = builder.thunk::<Forgets>().open().await.unwrap();
+    let database = builder
+        .thunk::<Forgets>()
+        .table(ACCOUNTS)
+        .table(NOTES)
+        .open()
+        .await
+        .unwrap();
     database
         .submit(&Put {
             entries: vec![("limit".into(), plimsoll::encode_value(&9_i64).unwrap())],

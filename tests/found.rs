@@ -56,7 +56,14 @@ fn look(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
 
 async fn queue() -> Plimsoll {
     let builder = crate::shape::builder().replicas(3).thunk::<Push>().thunk::<Pop>();
-    builder.thunk::<Note>().thunk::<Look>().open().await.unwrap()
+    builder
+        .thunk::<Note>()
+        .thunk::<Look>()
+        .table(WAITING)
+        .table(ENDS)
+        .open()
+        .await
+        .unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -170,6 +177,7 @@ async fn contention_on_the_same_keys_costs_no_further_run() {
     let database = crate::shape::builder()
         .replicas(3)
         .thunk::<Count>()
+        .table(COUNTERS)
         .open()
         .await
         .unwrap();

@@ -343,7 +343,11 @@ impl Thunk for Move {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_of_two_tables_come_one_after_the_other_as_they_were_at_one_moment() {
-    let builder = crate::shape::builder().replicas(3).thunk::<Move>();
+    let builder = crate::shape::builder()
+        .replicas(3)
+        .thunk::<Move>()
+        .table(ACCOUNTS)
+        .table(NOTES);
     let database = builder.open().await.expect("threads and memory");
     let all: Vec<_> = (0..ROWS).collect();
     for part in all.chunks(1_000) {

@@ -41,7 +41,7 @@ fn fill(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
 
 async fn open() -> Plimsoll {
     let builder = Plimsoll::builder().deadline(PATIENCE).thunks::<(Count, Fill)>();
-    builder.table(LEASES).open().await.unwrap()
+    builder.table(LEASES).table(RUNS).open().await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

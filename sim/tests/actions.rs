@@ -59,7 +59,9 @@ fn each_payment_ends_once(state: &State<'_>) -> Result<(), String> {
 }
 
 pub(crate) fn with_payments(kit: Kit) -> Kit {
-    kit.weighted(2, |random| bill(random.below(5)))
+    kit.registered(UNPAID)
+        .registered(LAST)
+        .weighted(2, |random| bill(random.below(5)))
         .action::<Collect>(|call, _, random| {
             assert_ne!(call.customer, 0, "an action of an aborted transaction has run");
             match random.below(10) {

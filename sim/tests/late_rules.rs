@@ -51,9 +51,10 @@ fn swarm(seed: u64, settings: &str) -> (bool, u64) {
     (run.report.violations.is_empty(), placed.unwrap_or_default())
 }
 
+const VISITS: Table<u64, u64> = Table::new("visits");
+
 #[thunk]
 fn visit(tx: &mut Evaluation<'_>, tenant: u64) -> Result<u64, Abort> {
-    const VISITS: Table<u64, u64> = Table::new("visits");
     let before = VISITS.get(tx, tenant)?.unwrap_or(0);
     VISITS.put(tx, tenant, &(before + 1)).map(|()| before)
 }
@@ -61,7 +62,7 @@ fn visit(tx: &mut Evaluation<'_>, tenant: u64) -> Result<u64, Abort> {
 #[test]
 fn a_deploy_places_its_new_tables_under_load() {
     show_chosen_logs();
-    let first = || Kit::new().workload(|random| visit(random.below(5)));
+    let first = || Kit::new().registered(VISITS).workload(|random| visit(random.below(5)));
     // Only a cluster that can get further nodes has zones, as one of processes does.
     let kit = first().deploying(with_reviews(first())).nodes(6).spares(1).groups(2);
     let kit = kit.fail_on_any_stall().seconds(10).scenario(|scenario| {

@@ -144,6 +144,7 @@ pub(crate) fn build<const IS_INDEXED: bool>() -> Kit {
         .registered(NEXT)
         .registered(SHIPPED)
         .registered(CASH)
+        .registered(PRICES)
         .thunk::<Ship>()
         .weighted(8, |random| sell(random.below(5), random.below(5)))
         .weighted(2, |random| pay(random.below(5), random.below(5), 3))

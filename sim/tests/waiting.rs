@@ -122,7 +122,6 @@ fn print_code(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
     COPIES.put(tx, 0, &(RUNS.replace(RUNS.get() + 1) / 4))
 }
 
-/// Submits nothing itself, so that the kit does not take the abort for a failure of the test.
 #[test]
 fn a_thunk_that_differs_aborts_on_all_replicas_and_the_database_goes_on() {
     for groups in [1, 2] {
@@ -134,10 +133,10 @@ fn a_thunk_that_differs_aborts_on_all_replicas_and_the_database_goes_on() {
             .seconds(4)
             .seeds([1])
             .check()
-            .unwrap_err()
-            .to_string();
+            .unwrap_err();
+        // No other check fails: the replicas agree, and every call ends.
         assert!(
-            failed.contains("is not deterministic") && !failed.contains("diverge:"),
+            matches!(&failed.checks[..], [(name, why)] if name == "answers" && why.contains("not deterministic")),
             "{failed}"
         );
     }

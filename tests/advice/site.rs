@@ -71,6 +71,7 @@ impl Edition {
             Self::EditedBody => registry.register::<body::Pay>(),
         }
         .unwrap();
+        registry.table(RECEIPTS).unwrap();
         registry
     }
 }

@@ -11,13 +11,14 @@ use plimsoll::runtime::{NodeBuilder, OpenError};
 use plimsoll::thunk::Put;
 use plimsoll::transaction::ThunkId;
 
-use super::ledger::{Limited, Pay, balance, embedded, limited, pay, pay_thousand, soon};
+use super::ledger::{BALANCES, Limited, Pay, balance, embedded, limited, pay, pay_thousand, soon};
 use crate::loopback::{Cluster, PATIENCE};
 
 pub(super) fn node(cluster: &Cluster, number: u32) -> NodeBuilder {
     cluster
         .node(number, cluster.credentials(Some(number)))
         .deadline(PATIENCE)
+        .table(BALANCES)
 }
 
 /// Opens nodes 1 to 3 at once.
@@ -45,7 +46,7 @@ async fn a_cluster_that_is_killed_and_edited_keeps_what_any_node_has_acknowledge
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_an_active_build_nodes_name_a_thunk_whose_body_differs_and_go_on_serving() {
+async fn without_an_active_build_nodes_name_a_thunk_whose_body_differs_and_refuse_its_calls() {
     // No build has a member in every group, so none takes over.
     let cluster = Cluster::begun("edited-warning", 3, 3, Plimsoll::cluster().groups(3).replicas(1));
     let apart = async |number: u32| {
@@ -70,7 +71,8 @@ async fn without_an_active_build_nodes_name_a_thunk_whose_body_differs_and_go_on
     };
     assert_eq!(soon(async || named(&nodes[0]).await).await, [NodeId::new(3)]);
     soon(async || named(&edited).await.filter(|others| others.len() == 2)).await;
-    assert_eq!(edited.submit(&pay(5)).await.unwrap().output, 5);
+    let refused = edited.submit(&pay(5)).await.unwrap_err().to_string();
+    assert!(refused.contains("--build-name"), "{refused}");
 
     edited.shutdown().await;
     let _restored = node(&cluster, 3).thunk::<Pay>().open().await.unwrap();

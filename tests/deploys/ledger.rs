@@ -47,6 +47,7 @@ pub(super) fn embedded(folder: &Path, replicas: u32) -> Builder {
         .replicas(replicas)
         .folder(folder)
         .deadline(PATIENCE)
+        .table(BALANCES)
 }
 
 /// Pays 100 ten times, and returns the last payment.

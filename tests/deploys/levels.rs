@@ -69,6 +69,7 @@ fn set_format(replica: &Path, format: u32) {
 /// Makes a node one that supports no level above the floor.
 fn staying(node: NodeBuilder) -> NodeBuilder {
     node.registry(registry_at(Registry::with_builtins(), Level::FLOOR))
+        .table(super::ledger::BALANCES)
 }
 
 /// Connects to node `to` with the protocol version of 0.3.0 to 0.5.0.

@@ -117,7 +117,6 @@ async fn an_embedded_database_opens_beside_its_quarantined_replica() {
     let open = async || {
         embedded(folder.path(), 3)
             .evaluate_once()
-            .table(BALANCES)
             .thunk::<FirstWins>()
             .open()
             .await

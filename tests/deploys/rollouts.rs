@@ -80,6 +80,7 @@ mod a {
             .unwrap()
             .table(User::TABLE)
             .unwrap();
+        registry.table(BALANCES).unwrap();
         registry
     }
 }
@@ -114,7 +115,12 @@ mod b {
     }
 
     pub(super) fn program() -> Registry {
+        with_balances(BALANCES)
+    }
+
+    pub(super) fn with_balances(balances: impl Into<plimsoll::table::Definition>) -> Registry {
         let mut registry = Registry::with_builtins();
+        registry.table(balances).unwrap();
         registry
             .register::<Pay>()
             .unwrap()
@@ -294,10 +300,9 @@ async fn the_plan_names_a_new_index_and_its_first_call_waits_for_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_switch_keeps_its_nodes_unready_and_the_old_build_serving() {
-    // The catalog does not know this table, so only its rows show the mistake.
     const MISTYPED: Table<u64, String> = Table::new("balances");
     fn mistaken() -> Registry {
-        b::program().table(MISTYPED).unwrap().clone()
+        b::with_balances(MISTYPED)
     }
     let mut nodes = Nodes::of_a("refused-switch").await;
     nodes.1[0].submit(&a::pay(1, 0)).await.unwrap();
@@ -371,7 +376,11 @@ async fn a_build_with_the_tables_of_the_active_one_takes_over_although_no_member
     nodes
         .roll(&[2], || a::program().register::<Visit<0>>().unwrap().clone())
         .await;
-    nodes.roll(&[3], || a::program().table(BALANCES).unwrap().clone()).await;
+    nodes
+        .roll(&[3], || {
+            a::program().table(Table::<u64, u64>::new("further")).unwrap().clone()
+        })
+        .await;
     nodes.1.pop().unwrap().shutdown().await;
     nodes.restart(1, b::program()).await;
 
@@ -431,7 +440,13 @@ async fn retry_with_other_keys(cluster: &Cluster) {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_embedded_retry_gets_its_first_outcome_although_its_keys_lie_in_another_group() {
     let folder = tempfile::tempdir().unwrap();
-    let builder = || Plimsoll::builder().replicas(3).groups(4).folder(folder.path());
+    let builder = || {
+        Plimsoll::builder()
+            .replicas(3)
+            .groups(4)
+            .folder(folder.path())
+            .table(BALANCES)
+    };
     let (db, mut ids) = (builder().thunk::<Visit<100>>().open().await.unwrap(), Vec::new());
     for user in 0..12 {
         ids.push(db.submit(&Visit::<100>(user)).await.unwrap().id);

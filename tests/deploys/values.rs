@@ -30,6 +30,7 @@ async fn hash_maps_and_sets_are_the_same_in_rows_arguments_and_outputs() {
     let db = crate::shape::builder()
         .replicas(3)
         .thunk::<Merge>()
+        .table(PROFILES)
         .evaluate_twice()
         .open()
         .await

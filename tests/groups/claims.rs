@@ -60,6 +60,8 @@ async fn open(name: &str) -> (Cluster, Vec<Plimsoll>) {
     let opening = |number| {
         node(&cluster, number)
             .thunks::<(Count, Append, Declared, Remind, Later)>()
+            .table(NEXT)
+            .table(LINES)
             .open()
     };
     let nodes = join_all([1, 2].map(opening))

@@ -70,6 +70,8 @@ pub(super) fn node(cluster: &Cluster, number: u32) -> NodeBuilder {
         .profile(profile)
         .thunks::<(Pay, Audit)>()
         .thunks::<discovery::Thunks>()
+        .table(ACCOUNTS)
+        .table(discovery::QUEUE)
 }
 
 pub(super) async fn open(cluster: &Cluster, numbers: impl IntoIterator<Item = u32>) -> Vec<Plimsoll> {
@@ -350,8 +352,15 @@ async fn a_thunk_that_stays_with_its_tenant_needs_no_dry_run_and_may_still_leave
         .replicas(1)
         .place([VISITS.hashed_by::<u32>()]);
     let cluster = Cluster::begun("groups-local", 2, 2, divided);
-    let nodes =
-        join_all([1, 2].map(async |number| node(&cluster, number).thunk::<Visit>().open().await.unwrap())).await;
+    let nodes = join_all([1, 2].map(async |number| {
+        node(&cluster, number)
+            .table(VISITS)
+            .thunk::<Visit>()
+            .open()
+            .await
+            .unwrap()
+    }))
+    .await;
     let remote = Plimsoll::remote(cluster.credentials(None)).node(1, cluster.address(1));
     let remote = remote.deadline(PATIENCE).thunk::<Visit>().open().await.unwrap();
     let (calls, mut visits) = (Vec::from_iter((0..8).map(|tenant| visit([tenant]))), 0);

@@ -17,7 +17,10 @@ use super::{ACCOUNTS, Audit, Pay, audit, by_tens, pay};
 
 fn builder(replicas: u32) -> Builder {
     let builder = Plimsoll::builder().replicas(replicas).groups(4).place(by_tens(4));
-    builder.thunks::<(Pay, Audit)>().deadline(Duration::from_secs(120))
+    builder
+        .thunks::<(Pay, Audit)>()
+        .table(ACCOUNTS)
+        .deadline(Duration::from_secs(120))
 }
 
 async fn accounts(database: &Plimsoll, mode: ReadMode) -> Vec<(u64, i64)> {

@@ -7,7 +7,7 @@ use plimsoll::prelude::*;
 
 use crate::loopback::PATIENCE;
 
-const QUEUE: Table<u64, String> = Table::new("queue");
+pub(super) const QUEUE: Table<u64, String> = Table::new("queue");
 
 /// Each of two groups gets more of these rows than it may contribute to one transaction.
 const ROWS: u64 = 500;
@@ -69,6 +69,8 @@ async fn a_scan_with_a_limit_needs_only_the_rows_that_it_passes() {
         .groups(2)
         .deadline(PATIENCE)
         .thunks::<Thunks>()
+        .table(QUEUE)
+        .table(super::ACCOUNTS)
         .open()
         .await
         .unwrap();

@@ -75,7 +75,7 @@ async fn a_deploy_places_its_new_table_for_good() {
             let mut registry = Registry::with_builtins();
             registry.register::<super::Pay>().unwrap();
             registry.register::<Rate>().unwrap();
-            registry.table(Review::TABLE).unwrap();
+            registry.table(Review::TABLE).unwrap().table(super::ACCOUNTS).unwrap();
             let data = |cluster: &Cluster| [1, 2].map(|node| (node, cluster.folder.join(format!("node-{node}"))));
             let next = begun("groups-late-rebuilt");
             std::fs::remove_dir_all(&next.folder).unwrap();

@@ -72,13 +72,10 @@ fn cluster(name: &str) -> Cluster {
     Cluster::begun(name, 2, 2, divided.place(by_tens(2)).place(tenants))
 }
 
-async fn open(cluster: &Cluster, registers: bool) -> (Vec<Plimsoll>, Plimsoll) {
+async fn open(cluster: &Cluster) -> (Vec<Plimsoll>, Plimsoll) {
     let open = async |number| {
-        let builder = node(cluster, number).thunks::<Thunks>();
-        if registers { builder.table(TICKETS) } else { builder }
-            .open()
-            .await
-            .unwrap()
+        let builder = node(cluster, number).thunks::<Thunks>().table(NEXT).table(TICKETS);
+        builder.open().await.unwrap()
     };
     let nodes = join_all([1, 2].map(open)).await;
     let client = Plimsoll::remote(cluster.credentials(None)).node(1, cluster.address(1));
@@ -94,7 +91,7 @@ async fn issued_across(client: &Plimsoll) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn contended_transactions_within_a_group_stay_there_and_never_retry() {
     let cluster = cluster("groups-open");
-    let (nodes, client) = open(&cluster, false).await;
+    let (nodes, client) = open(&cluster).await;
     // The switch to the first build spans the groups.
     for node in &nodes {
         while !node
@@ -153,7 +150,7 @@ async fn contended_transactions_within_a_group_stay_there_and_never_retry() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_registered_table_is_built_while_jobs_write_it_and_its_rows_expire() {
     let cluster = cluster("groups-tables");
-    let (nodes, client) = open(&cluster, false).await;
+    let (nodes, client) = open(&cluster).await;
     let tenants = Vec::from_iter(0..6);
     client.submit(&draw_each(tenants.repeat(20))).await.unwrap();
     client
@@ -162,7 +159,7 @@ async fn a_registered_table_is_built_while_jobs_write_it_and_its_rows_expire() {
         .unwrap();
     close(nodes).await;
 
-    let (nodes, client) = open(&cluster, true).await;
+    let (nodes, client) = open(&cluster).await;
     nodes[0].table_ready("tickets").await.unwrap();
     let end = client
         .snapshot(ReadMode::Strict)
@@ -202,7 +199,7 @@ async fn a_registered_table_is_built_while_jobs_write_it_and_its_rows_expire() {
 #[tokio::test(flavor = "multi_thread")]
 async fn for_a_dry_run_expired_rows_of_other_groups_are_gone_and_their_unique_keys_free() {
     let cluster = cluster("groups-expired");
-    let (nodes, client) = open(&cluster, false).await;
+    let (nodes, client) = open(&cluster).await;
     let now = client.snapshot(ReadMode::Strict).await.unwrap().at();
     // The index rounds ends up.
     let end = now.minus(Duration::from_secs(3_600));

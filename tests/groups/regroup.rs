@@ -104,6 +104,7 @@ fn registry() -> Registry {
     registry.register::<Plan>().unwrap();
     registry.action::<Charge>().unwrap().feed(SEARCH).unwrap();
     registry.table(Sale::TABLE).unwrap().table(DONE).unwrap();
+    registry.table(PRICES).unwrap().table(BULK).unwrap();
     registry
 }
 

@@ -40,6 +40,7 @@ async fn embedded(folder: &Path) -> Plimsoll {
     builder
         .folder(folder)
         .thunks::<(Bill, BillSoon, Pay)>()
+        .table(super::ACCOUNTS)
         .open()
         .await
         .unwrap()
@@ -118,7 +119,9 @@ async fn a_repair_sets_aside_only_the_damaged_group() {
 /// Replaces the directories of a cluster by those of so many nodes, which are made from `sources`.
 fn rebuild(cluster: &Cluster, sources: &[u32], nodes: u32) -> Result<Rebuilt, OpenError> {
     let path = |name: &str, node: u32| -> PathBuf { cluster.folder.join(format!("{name}-{node}")) };
-    let rebuild = Plimsoll::rebuild(sources.iter().map(|node| path("node", *node))).thunk::<Pay>();
+    let rebuild = Plimsoll::rebuild(sources.iter().map(|node| path("node", *node)))
+        .thunk::<Pay>()
+        .table(super::ACCOUNTS);
     let rebuilt = rebuild.into_nodes((1..=nodes).map(|node| (node, path("new", node))))?;
     for node in 1..=nodes {
         fs::remove_dir_all(path("node", node)).unwrap();

@@ -5,7 +5,7 @@ use plimsoll::Known;
 use plimsoll::prelude::*;
 use plimsoll::runtime::StagedError;
 
-use super::support::{BY_END, BY_SCORE, Method, PLAYERS, ROWS, abort_of, bump, insert, lease, registry, score};
+use super::support::{BY_END, BY_SCORE, Method, PLAYERS, ROWS, abort_of, bump, insert, lease, program, score};
 use crate::loopback::PATIENCE;
 
 /// Submits all thunks at once, and checks that none had a second attempt.
@@ -21,7 +21,7 @@ async fn all_at_once<T: Thunk>(database: &Plimsoll, thunks: &[T]) -> Vec<Committ
 }
 
 async fn three_replicas() -> Plimsoll {
-    let builder = crate::shape::builder().replicas(3).registry(registry());
+    let builder = crate::shape::builder().replicas(3).registry(program());
     builder.deadline(PATIENCE).open().await.unwrap()
 }
 
@@ -108,12 +108,7 @@ async fn five_thousand_rows_are_read_and_written_in_one_transaction() {
 #[tokio::test(flavor = "multi_thread")]
 async fn ids_keep_their_outcomes_when_the_log_is_replayed() {
     let folder = tempfile::tempdir().unwrap();
-    let open = || {
-        crate::shape::builder()
-            .registry(registry())
-            .folder(folder.path())
-            .open()
-    };
+    let open = || crate::shape::builder().registry(program()).folder(folder.path()).open();
     let database = open().await.unwrap();
     let before = all_at_once(&database, &Vec::from_iter((0..16).map(insert))).await;
     database.shutdown().await;

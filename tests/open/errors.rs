@@ -87,7 +87,9 @@ fn drain(tx: &mut Evaluation<'_>, rows: u64, is_backward: bool) -> Result<u64, A
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_scan_costs_what_it_reads_after_any_number_of_writes_and_deletions() {
-    let builder = crate::shape::builder().thunks::<(Append, AppendDeclared, Drain)>();
+    let builder = crate::shape::builder()
+        .thunks::<(Append, AppendDeclared, Drain)>()
+        .table(ROWS);
     let database = builder.deadline(crate::loopback::PATIENCE).open().await.unwrap();
     let cost = async |rows| database.dry_run(&append(rows)).await.unwrap().cost;
     let (of_400, of_800) = (cost(400).await, cost(800).await);
@@ -196,7 +198,12 @@ fn measure(tx: &mut Evaluation<'_>, text: &str) -> Result<(), Abort> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_declared_call_that_fits_only_without_the_wrapper_is_refused_as_too_large() {
-    let database = crate::shape::builder().thunk::<Measure>().open().await.unwrap();
+    let database = crate::shape::builder()
+        .thunk::<Measure>()
+        .table(ROWS)
+        .open()
+        .await
+        .unwrap();
     let call = |length| measure("x".repeat(length));
     let bare = |length| {
         let arguments = client::arguments(&call(length)).unwrap();
@@ -230,7 +237,7 @@ async fn a_declared_call_that_fits_only_without_the_wrapper_is_refused_as_too_la
 #[tokio::test(flavor = "multi_thread")]
 async fn a_program_without_the_built_in_thunks_runs_its_own() {
     let builder = crate::shape::builder().registry(Registry::new());
-    let database = builder.thunks::<(Measure, Append)>().open().await.unwrap();
+    let database = builder.thunks::<(Measure, Append)>().table(ROWS).open().await.unwrap();
     database.submit(&measure("four")).await.unwrap();
     assert_eq!(database.get("length").await.unwrap(), Some("4".into()));
     database.submit(&append(1)).await.unwrap();

@@ -8,11 +8,13 @@ use plimsoll::time::Hlc;
 pub(super) const SEQUENCE: Table<(), Number> = Table::new("sequence");
 pub(super) const ROWS: Table<u64, u64> = Table::new("rows");
 pub(super) const BY_SCORE: Table<(u64, u64), ()> = Table::new("players.by-score");
-pub(super) const PLAYERS: IndexedTable<u64, u64> =
-    Table::new("players").indexed(|id, score: &u64, entries| entries.add(BY_SCORE, (*score, id)));
+pub(super) const PLAYERS: IndexedTable<u64, u64> = Table::new("players")
+    .indexed(|id, score: &u64, entries| entries.add(BY_SCORE, (*score, id)))
+    .declaring(&[BY_SCORE.index(1)]);
 pub(super) const BY_END: Table<(Hlc, u64), ()> = Table::new("leases.by-end");
-const LEASES: IndexedTable<u64, Hlc> =
-    Table::new("leases").indexed(|id, end: &Hlc, entries| entries.add(BY_END, (*end, id)));
+const LEASES: IndexedTable<u64, Hlc> = Table::new("leases")
+    .indexed(|id, end: &Hlc, entries| entries.add(BY_END, (*end, id)))
+    .declaring(&[BY_END.index(1)]);
 
 /// Inserts a row under the next number. Returns the number, and the id that the thunk sees.
 #[thunk]
@@ -54,6 +56,14 @@ pub(super) fn registry() -> Registry {
     registry
 }
 
+/// The thunks with their tables.
+pub(super) fn program() -> Registry {
+    let mut registry = registry();
+    registry.table(SEQUENCE).unwrap().table(ROWS).unwrap();
+    registry.table(PLAYERS).unwrap().table(LEASES).unwrap();
+    registry
+}
+
 /// How a database runs thunks without declared keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Method {
@@ -66,10 +76,12 @@ impl Method {
     pub(super) const ALL: [Self; 2] = [Self::Open, Self::Groups];
 
     pub(super) async fn open(self) -> Plimsoll {
-        let builder = crate::shape::builder().deadline(crate::loopback::PATIENCE);
+        let builder = crate::shape::builder()
+            .deadline(crate::loopback::PATIENCE)
+            .registry(program());
         let builder = match self {
-            Self::Open => builder.registry(registry()),
-            Self::Groups => builder.registry(registry()).groups(2),
+            Self::Open => builder,
+            Self::Groups => builder.groups(2),
         };
         builder.open().await.unwrap()
     }

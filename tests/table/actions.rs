@@ -89,7 +89,13 @@ fn declared(tx: &mut Evaluation<'_>) -> Result<ActionId, Abort> {
 
 async fn open() -> Plimsoll {
     let builder = builder().thunks::<(Order, Revoke, Declared)>();
-    builder.action::<Deliver>().open().await.unwrap()
+    builder
+        .action::<Deliver>()
+        .table(RESULTS)
+        .table(CLOSED)
+        .open()
+        .await
+        .unwrap()
 }
 
 fn work(database: &Plimsoll) -> Calls {
@@ -177,7 +183,12 @@ async fn aborted_cancelled_and_future_actions_do_not_run() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_of_the_program_gives_one_action_with_the_same_id_in_any_database() {
-    let grouped = builder().groups(4).thunk::<Order>().action::<Deliver>();
+    let grouped = builder()
+        .groups(4)
+        .thunk::<Order>()
+        .action::<Deliver>()
+        .table(RESULTS)
+        .table(CLOSED);
     let (database, other) = (open().await, grouped.open().await.unwrap());
     let id = enqueue(&database, "keyed").await;
     let attempt = lease(&database, id).await;
@@ -209,7 +220,13 @@ fn order_often(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
 #[tokio::test(flavor = "multi_thread")]
 async fn equal_actions_of_one_run_and_of_later_runs_have_different_ids() {
     let builder = builder().thunks::<(OrderTwice, OrderOften)>();
-    let database = builder.action::<Deliver>().open().await.unwrap();
+    let database = builder
+        .action::<Deliver>()
+        .table(RESULTS)
+        .table(CLOSED)
+        .open()
+        .await
+        .unwrap();
     database.submit(&order_often()).await.unwrap();
     let count = async || all(&database, ACTIONS).await.len();
     until("three runs have enqueued theirs", async || count().await >= 9).await;

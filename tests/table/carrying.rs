@@ -61,7 +61,7 @@ fn edit(tx: &mut Evaluation<'_>, pointer: &str, part: &str) -> Result<(), Abort>
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unknown_parts_stay_where_they_have_a_place_and_refuse_the_write_otherwise() {
-    let database = builder().thunk::<Edit>().open().await.unwrap();
+    let database = builder().thunk::<Edit>().table(earlier::ORDERS).open().await.unwrap();
     let (line, pay) = (
         json!({ "count": 1, "note": 7 }),
         json!({ "by": "Card", "count": 1, "note": 7 }),

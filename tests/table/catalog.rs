@@ -185,30 +185,6 @@ async fn no_typed_write_bypasses_an_index_and_the_check_finds_a_raw_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_catalog_entries_follow_the_rule_of_each_write() {
-    let database = builder().thunk::<Save>().open().await.unwrap();
-    database.submit(&save(0, 1, email("Ann"))).await.unwrap();
-    database.submit(&save(1, 1, email("Ann"))).await.unwrap();
-    assert!(
-        database.submit(&save(1, 2, email("Ann"))).await.is_err(),
-        "an entry without a value is unique too"
-    );
-    assert!(
-        database
-            .submit(&save(0, 1, email("x")))
-            .await
-            .unwrap_err()
-            .to_string()
-            .contains("bypass")
-    );
-    database.submit(&save(2, 1, email("Ann"))).await.unwrap();
-    assert_eq!(all(&database, BY_EMAIL).await, [("ann".to_owned(), ())]);
-    database.submit(&save(1, 1, None)).await.unwrap();
-    assert_eq!(all(&database, BY_EMAIL).await, []);
-    database.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn an_unsafe_change_is_refused_even_for_an_empty_table_and_changes_nothing() {
     #[derive(Serialize, Deserialize)]
     struct Narrow {
@@ -376,7 +352,6 @@ super::also_with_groups!(
     an_index_is_built_over_old_rows_through_a_crash_then_changed_and_dropped,
     a_unique_index_over_duplicates_names_them_and_cannot_be_read_until_they_are_gone,
     no_typed_write_bypasses_an_index_and_the_check_finds_a_raw_one,
-    without_a_catalog_entries_follow_the_rule_of_each_write,
     an_unsafe_change_is_refused_even_for_an_empty_table_and_changes_nothing,
     a_migration_passes_each_row_once_and_goes_on_where_it_has_failed,
     a_derived_row_keeps_the_indexes_that_its_fields_declare,

@@ -10,17 +10,19 @@ use super::{HOUR, all, builder, now, until};
 
 const ENDS: Table<(Hlc, u64), ()> = Table::new("leases.ends");
 const BY_NAME: Table<String, u64> = Table::new("leases.by-name");
-const LEASES: IndexedTable<u64, (String, Hlc)> =
-    Table::new("leases").indexed(|id, (name, end): &(String, Hlc), entries| {
+const LEASES: IndexedTable<u64, (String, Hlc)> = Table::new("leases")
+    .indexed(|id, (name, end): &(String, Hlc), entries| {
         entries.unique(BY_NAME, name, &id);
         entries.ends(ENDS, *end, id);
-    });
+    })
+    .declaring(&[BY_NAME.index(1), ENDS.index(1)]);
 /// The same table in a build that lets leases last a day longer.
-const LONGER: IndexedTable<u64, (String, Hlc)> =
-    Table::new("leases").indexed(|id, (name, end): &(String, Hlc), entries| {
+const LONGER: IndexedTable<u64, (String, Hlc)> = Table::new("leases")
+    .indexed(|id, (name, end): &(String, Hlc), entries| {
         entries.unique(BY_NAME, name, &id);
         entries.ends(ENDS, end.plus(Duration::from_secs(86_400)), id);
-    });
+    })
+    .declaring(&[BY_NAME.index(1), ENDS.index(1)]);
 
 #[thunk]
 fn grant(tx: &mut Evaluation<'_>, ids: std::ops::Range<u64>, name: &str, end: Hlc) -> Result<(), Abort> {
@@ -43,7 +45,7 @@ fn grant_and_extend(tx: &mut Evaluation<'_>, end: Hlc) -> Result<(), Abort> {
 }
 
 fn with_thunks() -> plimsoll::runtime::Builder {
-    builder().thunks::<(Grant, First, GrantAndExtend)>()
+    builder().thunks::<(Grant, First, GrantAndExtend)>().table(LEASES)
 }
 
 async fn until_after(database: &Plimsoll, time: Hlc) {

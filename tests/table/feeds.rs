@@ -26,8 +26,9 @@ const INDEXED: IndexedTable<u64, String> = NOTES
 const COPY: Feed<u64, String> = Feed::new("copy", NOTES);
 
 const ENDS: Table<(Hlc, u64), ()> = Table::new("notes.ends");
-const EXPIRING: IndexedTable<u64, Hlc> =
-    Table::new("passes").indexed(|id, end: &Hlc, entries| entries.ends(ENDS, *end, id));
+const EXPIRING: IndexedTable<u64, Hlc> = Table::new("passes")
+    .indexed(|id, end: &Hlc, entries| entries.ends(ENDS, *end, id))
+    .declaring(&[ENDS.index(1)]);
 
 #[thunk]
 fn note(tx: &mut Evaluation<'_>, ids: Range<u64>, text: &str, is_indexed: bool) -> Result<(), Abort> {
@@ -49,7 +50,11 @@ fn issue(tx: &mut Evaluation<'_>, lasts: Duration) -> Result<(), Abort> {
 }
 
 fn notes() -> Builder {
-    builder().thunks::<(Note, Issue)>()
+    thunks().table(NOTES)
+}
+
+fn thunks() -> Builder {
+    builder().thunks::<(Note, Issue)>().table(EXPIRING)
 }
 
 #[derive(Clone, Default)]
@@ -165,18 +170,12 @@ async fn a_copy_survives_random_writes_crashes_of_its_consumer_and_restarts() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_consumer_that_was_away_gets_each_changed_row_once_and_nothing_of_an_index_build() {
     let (folder, mut sink) = (tempfile::tempdir().unwrap(), Sink::default());
-    let database = notes()
-        .folder(folder.path())
-        .table(NOTES)
-        .feed(COPY)
-        .open()
-        .await
-        .unwrap();
+    let database = notes().folder(folder.path()).feed(COPY).open().await.unwrap();
     database.submit(&note(0..2_000, "first", false)).await.unwrap();
     assert_eq!(sink.catch_up(&database).await, Vec::from_iter(0..2_000));
     database.shutdown().await;
 
-    let database = notes().folder(folder.path()).table(INDEXED).open().await.unwrap();
+    let database = thunks().folder(folder.path()).table(INDEXED).open().await.unwrap();
     database.table_ready("notes").await.unwrap();
     for text in ["second", "third"] {
         database.submit(&note(500..1_700, text, true)).await.unwrap();
@@ -267,7 +266,7 @@ fn hide(tx: &mut Evaluation<'_>, id: u64) -> Result<(), Abort> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_successor_of_a_consumer_that_has_dropped_fields_gets_the_table_again() {
-    let database = builder().thunk::<Hide>().open().await.unwrap();
+    let database = builder().thunk::<Hide>().table(ARTICLES).open().await.unwrap();
     let (older, newer) = (
         Feed::new("search", Table::<u64, Title>::new("articles")),
         Feed::new("search", ARTICLES),

@@ -23,15 +23,17 @@ const BY_CITY: Table<(u8, u64), ()> = Table::new("users.by-city");
 const BY_EMAIL: Table<String, u64> = Table::new("users.by-email");
 const ENDS: Table<(Hlc, u64), ()> = Table::new("users.ends");
 
-const USERS: IndexedTable<u64, User> = Table::new("users").indexed(|id, user: &User, entries| {
-    user.cities.iter().for_each(|city| entries.add(BY_CITY, (*city, id)));
-    if let Some(email) = &user.email {
-        entries.unique(BY_EMAIL, email, &id);
-    }
-    if let Some(ends) = user.ends {
-        entries.ends(ENDS, ends, id);
-    }
-});
+const USERS: IndexedTable<u64, User> = Table::new("users")
+    .indexed(|id, user: &User, entries| {
+        user.cities.iter().for_each(|city| entries.add(BY_CITY, (*city, id)));
+        if let Some(email) = &user.email {
+            entries.unique(BY_EMAIL, email, &id);
+        }
+        if let Some(ends) = user.ends {
+            entries.ends(ENDS, ends, id);
+        }
+    })
+    .declaring(&[BY_CITY.index(1), BY_EMAIL.index(1), ENDS.index(1)]);
 
 #[thunk]
 fn save(tx: &mut Evaluation<'_>, id: u64, user: &User) -> Result<(), Abort> {
@@ -77,7 +79,9 @@ fn user(email: Option<&str>, cities: impl IntoIterator<Item = u8>) -> User {
 }
 
 async fn open() -> Plimsoll {
-    let builder = crate::shape::builder().thunks::<(Save, Remove, Begin, SaveFor, Seen)>();
+    let builder = crate::shape::builder()
+        .thunks::<(Save, Remove, Begin, SaveFor, Seen)>()
+        .table(USERS);
     builder.open().await.unwrap()
 }
 
@@ -151,7 +155,10 @@ async fn a_new_row_can_be_written_under_declared_keys() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_groups_a_row_that_has_ended_is_not_seen() {
-    let builder = crate::shape::builder().groups(2).thunks::<(SaveFor, Seen)>();
+    let builder = crate::shape::builder()
+        .groups(2)
+        .thunks::<(SaveFor, Seen)>()
+        .table(USERS);
     let database = builder.open().await.unwrap();
     for (id, lasts_ms) in [(1, -60_000), (2, 600_000), (3, -1), (4, -60_000), (5, 600_000)] {
         database.submit(&save_for(id, lasts_ms)).await.unwrap();

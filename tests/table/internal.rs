@@ -61,7 +61,10 @@ async fn assert_refuses(database: &Plimsoll) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn thunks_jobs_and_actions_call_an_internal_thunk_and_a_handle_cannot() {
-    let builder = builder().thunks::<(Mark, MarkDeclared, Order)>().action::<Charge>();
+    let builder = builder()
+        .thunks::<(Mark, MarkDeclared, Order)>()
+        .table(PAID)
+        .action::<Charge>();
     let database = builder.open().await.unwrap();
     tokio::spawn(database.worker(()).action::<Charge>().run());
     database.submit(&order()).await.unwrap();
@@ -87,6 +90,7 @@ async fn a_node_refuses_it_from_a_client_whose_build_has_it_as_an_ordinary_thunk
     let node = cluster.node(1, cluster.credentials(Some(1)));
     let node = node
         .thunks::<(Mark, MarkDeclared)>()
+        .table(PAID)
         .action::<Charge>()
         .open()
         .await

@@ -218,7 +218,7 @@ fn narrow(tx: &mut Evaluation<'_>, deletes_first: bool) -> Result<(), Abort> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_narrower_type_drops_fields_only_of_a_row_that_it_deletes_first() {
     let (database, debts) = (
-        builder().thunk::<Narrow>().open().await.unwrap(),
+        builder().thunk::<Narrow>().table(NARROWER).open().await.unwrap(),
         Table::<u64, Debt>::new("debts"),
     );
     database.submit(&debts.putting(1, &DEBT).unwrap()).await.unwrap();

@@ -104,7 +104,13 @@ impl Thunk for Clamp {
 
 pub(crate) async fn open() -> Plimsoll {
     let builder = crate::shape::builder().replicas(1).thunk::<Sell>().thunk::<Reach>();
-    builder.thunk::<Clamp>().open().await.expect("threads and memory")
+    builder
+        .thunk::<Clamp>()
+        .table(STOCK)
+        .table(SOLD)
+        .open()
+        .await
+        .expect("threads and memory")
 }
 
 fn aborted<O: std::fmt::Debug>(result: Result<O, SubmitError>) -> Abort {

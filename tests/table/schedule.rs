@@ -60,7 +60,13 @@ type Planning = (Plan, Repeat, Cancel, PlanDeclared);
 const SOON: Duration = Duration::from_millis(50);
 
 async fn open() -> Plimsoll {
-    builder().thunks::<Planning>().thunk::<Run>().open().await.unwrap()
+    builder()
+        .thunks::<Planning>()
+        .table(RUNS)
+        .thunk::<Run>()
+        .open()
+        .await
+        .unwrap()
 }
 
 async fn until_none_waits(database: &Plimsoll) {
@@ -96,6 +102,7 @@ async fn jobs_run_once_through_stopped_replicas_and_crashes() {
             .replicas(3)
             .folder(folder.path())
             .thunks::<Planning>()
+            .table(RUNS)
             .thunk::<Run>()
             .open()
     };
@@ -199,26 +206,23 @@ async fn a_recurring_job_keeps_its_time_outlives_failures_and_can_end_itself() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_job_waits_for_its_thunk_and_for_the_end_of_a_restore() {
-    let database = builder().thunks::<Planning>().open().await.unwrap();
-    let (_, jobs) = database.submit(&plan([1], Duration::ZERO, false)).await.unwrap().output;
+    let folder = tempfile::tempdir().unwrap();
+    let planning = || builder().folder(folder.path()).thunks::<Planning>().table(RUNS);
+    let database = planning().thunk::<Run>().open().await.unwrap();
+    let job = database.submit(&repeat(1, SOON)).await.unwrap().output;
+    database.shutdown().await;
+    let database = planning().open().await.unwrap();
     until("the failure is listed", async || {
-        !all(&database, FAILURES).await.is_empty()
+        let failure = database.row(STRICT, FAILURES, job).await.unwrap();
+        failure.is_some_and(|failure| failure.will_retry)
     })
     .await;
-    assert!(
-        database
-            .row(STRICT, FAILURES, jobs[0])
-            .await
-            .unwrap()
-            .unwrap()
-            .will_retry
-    );
+    let runs = async || database.row(STRICT, RUNS, 1).await.unwrap();
+    let before = runs().await;
     database.register::<Run>().await.unwrap();
-    until_none_waits(&database).await;
-    assert_eq!(
-        (all(&database, RUNS).await.len(), all(&database, FAILURES).await),
-        (1, vec![])
-    );
+    until("the job runs again", async || runs().await > before).await;
+    database.submit(&cancel(job)).await.unwrap();
+    assert_eq!(all(&database, FAILURES).await, []);
 
     let mark = Key::from(plimsoll_core::thunk::Restoring::UNFINISHED);
     let entries = vec![(mark.clone(), "begun".into())];

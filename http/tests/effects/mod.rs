@@ -88,7 +88,13 @@ impl Service {
 
 async fn shop(charges: u32, mails: u32) -> Service {
     let builder = crate::shape::builder().thunk::<Order>().action::<Charge>();
-    let database = builder.action::<Mail>().action::<Ship>().open().await.unwrap();
+    let database = builder
+        .action::<Mail>()
+        .action::<Ship>()
+        .table(NOTES)
+        .open()
+        .await
+        .unwrap();
     database.submit(&order(charges, mails)).await.unwrap();
     let worker = database.worker(()).action::<Charge>().action::<Mail>();
     tokio::spawn(worker.at_once(256).run());

@@ -118,6 +118,8 @@ pub(crate) async fn open(folder: &str, has_second_index: bool) -> Plimsoll {
         .memory((setting("BUDGET_MIB", 128) as usize) << 20)
         .deadline(Duration::from_secs(60))
         .table(Session::TABLE)
+        .table(COUNTS)
+        .table(QUEUE)
         .thunks::<(Add, Edit, Remove, Count, Pass, Begin)>();
     let builder = match has_second_index {
         true => builder.table(IndexedOrder::TABLE),

@@ -28,7 +28,7 @@ fn move_money(tx: &mut Evaluation<'_>, owner: &str, way: Way, amount: i64) -> Re
     if !(0..=limit).contains(&held) {
         return Err(Abort::Refused(format!("{owner} would hold {held}")));
     }
-    tx.put_as(&account, &held)?;
+    ACCOUNTS.put(tx, owner, &held)?;
     Ok(held)
 }
 

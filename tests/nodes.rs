@@ -363,7 +363,7 @@ impl Thunk for Counts {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_thunk_is_not_deterministic_and_a_node_that_is_asked_to_finds_out() {
+async fn a_thunk_is_not_deterministic_and_a_node_finds_out() {
     let cluster = Cluster::new("twice", 1);
     Plimsoll::begin([(1, &cluster.folder)]).unwrap();
     let node = || {
@@ -372,11 +372,8 @@ async fn a_thunk_is_not_deterministic_and_a_node_that_is_asked_to_finds_out() {
             .listen(cluster.addresses[0])
             .thunk::<Counts>()
     };
-    let database = node().open().await.unwrap();
-    database.submit(&Counts).await.expect("nobody has asked");
-    database.shutdown().await;
-    let database = node().evaluate_twice().open().await.expect("it opens");
-    let error = database.submit(&Counts).await.expect_err("it is evaluated twice");
+    let database = node().open().await.expect("it opens");
+    let error = database.submit(&Counts).await.expect_err("it is on probation");
     let is_found = matches!(&error, SubmitError::Aborted { abort: Abort::NotDeterministic { thunk, .. }, .. } if *thunk == ThunkId::of::<Counts>());
     assert!(is_found, "{error:?}");
     database.shutdown().await;

@@ -13,9 +13,9 @@ use plimsoll_core::codec::value::annex::annex_at;
 use plimsoll_core::codec::{Datum, decode_value};
 use plimsoll_core::feed::FeedName;
 use plimsoll_core::feed::access::key_type_of;
-use plimsoll_core::table::catalog::{Variants, variants_in};
 use plimsoll_core::table::key_type::key_prefix;
 use plimsoll_core::table::{KeyType, name_in, range_of};
+use plimsoll_core::table::{Variants, variants_in};
 use serde_json::{Value as Json, json};
 
 use crate::exact;

@@ -71,8 +71,14 @@ async fn without_an_active_build_nodes_name_a_thunk_whose_body_differs_and_refus
     };
     assert_eq!(soon(async || named(&nodes[0]).await).await, [NodeId::new(3)]);
     soon(async || named(&edited).await.filter(|others| others.len() == 2)).await;
-    let refused = edited.submit(&pay(5)).await.unwrap_err().to_string();
-    assert!(refused.contains("--build-name"), "{refused}");
+    let hasty = Plimsoll::remote(cluster.credentials(None)).node(3, cluster.address(3));
+    let hasty = hasty.thunk::<Pay>().deadline(Duration::from_secs(2)).connect_lazily();
+    let hasty = hasty.open().await.unwrap();
+    soon(async || {
+        let refused = hasty.submit(&pay(5)).await.unwrap_err().to_string();
+        refused.contains("--build-name").then_some(())
+    })
+    .await;
 
     edited.shutdown().await;
     let _restored = node(&cluster, 3).thunk::<Pay>().open().await.unwrap();

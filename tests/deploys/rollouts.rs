@@ -115,12 +115,8 @@ mod b {
     }
 
     pub(super) fn program() -> Registry {
-        with_balances(BALANCES)
-    }
-
-    pub(super) fn with_balances(balances: impl Into<plimsoll::table::Definition>) -> Registry {
         let mut registry = Registry::with_builtins();
-        registry.table(balances).unwrap();
+        registry.table(BALANCES).unwrap();
         registry
             .register::<Pay>()
             .unwrap()
@@ -300,12 +296,14 @@ async fn the_plan_names_a_new_index_and_its_first_call_waits_for_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_switch_keeps_its_nodes_unready_and_the_old_build_serving() {
-    const MISTYPED: Table<u64, String> = Table::new("balances");
+    // The catalog does not know this table, so only its rows show the mistake.
+    const MISTYPED: Table<u64, String> = Table::new("visits");
     fn mistaken() -> Registry {
-        b::with_balances(MISTYPED)
+        b::program().table(MISTYPED).unwrap().clone()
     }
     let mut nodes = Nodes::of_a("refused-switch").await;
-    nodes.1[0].submit(&a::pay(1, 0)).await.unwrap();
+    let row = Table::<u64, u64>::new("visits").putting(0, &100).unwrap();
+    nodes.1[0].submit(&row).await.unwrap();
     assert_eq!(
         nodes
             .client(&[1], mistaken())
@@ -320,7 +318,7 @@ async fn a_refused_switch_keeps_its_nodes_unready_and_the_old_build_serving() {
     nodes.roll(&[1], mistaken).await;
     let second = nodes.restart(2, mistaken()).await;
     soon(async || {
-        matches!(standing(second).await, Standing::Switching { refusal: Some(why) } if why.contains("balances"))
+        matches!(standing(second).await, Standing::Switching { refusal: Some(why) } if why.contains("visits"))
             .then_some(())
     })
     .await;
@@ -537,6 +535,7 @@ async fn a_follower_does_not_decide_between_two_nodes_that_differ() {
         node(&cluster, number)
             .build_name(name)
             .thunk::<Dice>()
+            .evaluate_once()
             .open()
             .await
             .unwrap()

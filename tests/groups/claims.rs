@@ -60,6 +60,7 @@ async fn open(name: &str) -> (Cluster, Vec<Plimsoll>) {
     let opening = |number| {
         node(&cluster, number)
             .thunks::<(Count, Append, Declared, Remind, Later)>()
+            .evaluate_once()
             .table(NEXT)
             .table(LINES)
             .open()

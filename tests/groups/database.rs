@@ -77,6 +77,8 @@ async fn an_id_takes_effect_once_and_an_abort_in_no_group() {
     let (id, cancelled) = (database.next_id(), database.next_id());
     let first = database.submit_as(id, &pay(30, 40, 7)).await.unwrap();
     assert_eq!(database.submit_as(id, &pay(30, 40, 7)).await.unwrap(), first);
+    // By its keys this call has another home.
+    database.submit_as(id, &pay(10, 20, 7)).await.unwrap_err();
     assert!(
         matches!(database.resolve(id).await.unwrap(), Resolution::Committed { effective, .. } if effective == first.timestamp)
     );
@@ -297,7 +299,13 @@ impl<const MS: u64> Thunk for Slow<MS> {
 async fn a_folder_opens_although_its_log_takes_longer_than_the_deadline_to_evaluate() {
     for groups in [1, 2] {
         let folder = tempfile::tempdir().unwrap();
-        let builder = || Plimsoll::builder().groups(groups).evaluate_once().folder(folder.path());
+        let builder = || {
+            Plimsoll::builder()
+                .groups(groups)
+                .evaluate_once()
+                .folder(folder.path())
+                .table(ACCOUNTS)
+        };
         let database = builder().thunk::<Slow<0>>().open().await.unwrap();
         for _ in 0..4 {
             database.submit(&Slow::<0>).await.unwrap();

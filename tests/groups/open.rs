@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use plimsoll::Known;
 use plimsoll::prelude::*;
-use plimsoll::table::IndexedTable;
+use plimsoll::table::{Definition, IndexedTable};
 use plimsoll::time::Hlc;
 
 use super::cluster::{close, node, until};
@@ -73,8 +73,16 @@ fn cluster(name: &str) -> Cluster {
 }
 
 async fn open(cluster: &Cluster) -> (Vec<Plimsoll>, Plimsoll) {
+    open_with(cluster, TICKETS, "first").await
+}
+
+async fn open_with(cluster: &Cluster, tickets: impl Into<Definition> + Copy, build: &str) -> (Vec<Plimsoll>, Plimsoll) {
     let open = async |number| {
-        let builder = node(cluster, number).thunks::<Thunks>().table(NEXT).table(TICKETS);
+        let builder = node(cluster, number)
+            .thunks::<Thunks>()
+            .table(NEXT)
+            .table(tickets)
+            .build_name(build);
         builder.open().await.unwrap()
     };
     let nodes = join_all([1, 2].map(open)).await;
@@ -153,13 +161,10 @@ async fn a_registered_table_is_built_while_jobs_write_it_and_its_rows_expire() {
     let (nodes, client) = open(&cluster).await;
     let tenants = Vec::from_iter(0..6);
     client.submit(&draw_each(tenants.repeat(20))).await.unwrap();
-    client
-        .submit(&plimsoll::thunk::DeleteRange { range: BY_OWNER.all() })
-        .await
-        .unwrap();
     close(nodes).await;
 
-    let (nodes, client) = open(&cluster).await;
+    let rebuilt = TICKETS.declaring(const { &[BY_OWNER.index(2), ENDS.index(1)] });
+    let (nodes, client) = open_with(&cluster, rebuilt, "second").await;
     nodes[0].table_ready("tickets").await.unwrap();
     let end = client
         .snapshot(ReadMode::Strict)
@@ -263,7 +268,13 @@ async fn costly_thunks_of_a_group_run_in_several_threads_with_the_results_of_the
         .groups(2)
         .evaluation_threads(3)
         .evaluate_once();
-    let database = builder.deadline(PATIENCE).thunk::<Ponder>().open().await.unwrap();
+    let database = builder
+        .deadline(PATIENCE)
+        .thunk::<Ponder>()
+        .table(ACCOUNTS)
+        .open()
+        .await
+        .unwrap();
     let mut rounds = 0;
     until("a helper takes part", async || {
         let all = join_all((0..64).map(async |number| database.submit(&ponder(number % 16)).await.unwrap())).await;

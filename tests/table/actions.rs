@@ -363,8 +363,8 @@ async fn callers_and_workers_need_the_scopes_that_the_guide_names() {
         (client.scope.keys, client.scope.thunks) = (vec![keys.into()], vec![thunks.into()]);
         database.limited_to(client)
     };
-    limited("results", "order").submit(&order("denied")).await.unwrap_err();
-    enqueue(&limited("~plimsoll.actions", "order"), "scoped").await;
+    limited("results", "other").submit(&order("denied")).await.unwrap_err();
+    enqueue(&limited("results", "order"), "scoped").await;
     for denied in [limited("results", "plimsoll.action."), limited("~plimsoll.", "order")] {
         let ended = denied.worker(Calls::default()).action::<Deliver>().run().await;
         assert!(matches!(ended, Err(WorkerError::Denied(_))), "{ended:?}");

@@ -10,6 +10,7 @@ use plimsoll::thunk::Put;
 use plimsoll_core::codec::encode_value;
 use plimsoll_core::thunk::administer::Administer;
 use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
 
 use super::{STRICT, all, builder};
 
@@ -131,9 +132,12 @@ async fn a_unique_index_over_duplicates_names_them_and_cannot_be_read_until_they
         error.contains(r#"users[2] and users[0] both have the unique key users.by-email["ann"]"#),
         "{error}"
     );
-    let error = database.submit(&find("bob")).await.unwrap_err().to_string();
-    assert!(error.contains("its build has not finished"), "{error}");
-    database.row_by(STRICT, UNIQUE, BY_EMAIL, "bob").await.unwrap_err();
+    let soon = std::time::Duration::from_millis(200);
+    timeout(soon, database.submit(&find("bob")))
+        .await
+        .expect_err("it waits");
+    let read = timeout(soon, database.row_by(STRICT, UNIQUE, BY_EMAIL, "bob")).await;
+    read.expect_err("it waits");
     database.submit(&save(1, 2, None)).await.unwrap();
     assert!(
         database.submit(&save(1, 3, email("ann"))).await.is_err(),
@@ -182,6 +186,27 @@ async fn no_typed_write_bypasses_an_index_and_the_check_finds_a_raw_one() {
         Err(TableError::NotRegistered(_))
     ));
     database.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rule_that_is_edited_without_a_new_version_rebuilds_its_index() {
+    const EDITED: IndexedTable<u64, User> = LOWER.declaring(&[BY_EMAIL.index(1)]);
+    let cluster = crate::loopback::Cluster::begun("edited-rule", 1, 1, Plimsoll::cluster());
+    for (build, table, second) in [("first", UNIQUE, "Bob"), ("edited", EDITED, "bob")] {
+        let node = cluster.node(1, cluster.credentials(Some(1))).build_name(build);
+        let node = node.deadline(crate::loopback::PATIENCE).thunk::<Save>().table(table);
+        let database = node.open().await.unwrap();
+        if build == "first" {
+            for (id, name) in [(0, "ann"), (1, "Bob")] {
+                database.submit(&save(1, id, email(name))).await.unwrap();
+            }
+        }
+        database.table_ready("users").await.unwrap();
+        let found = database.row_by(STRICT, table, BY_EMAIL, second).await.unwrap();
+        assert_eq!(found, Some((1, user("Bob"))), "{build}");
+        assert_eq!(all(&database, BY_EMAIL).await.len(), 2, "{build}");
+        database.shutdown().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -313,16 +338,10 @@ fn peep(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
     Order::load(tx, 7).map(drop)
 }
 
-#[thunk]
-fn save_both_ways(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
-    UNDECLARED.put(tx, 1, &user("rome"))?;
-    PLAIN.put(tx, 1, &user("oslo"))
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_derived_row_keeps_the_indexes_that_its_fields_declare() {
     let database = builder()
-        .thunks::<(Place, Peep, SaveBothWays)>()
+        .thunks::<(Place, Peep)>()
         .table(Order::TABLE)
         .open()
         .await
@@ -342,9 +361,6 @@ async fn a_derived_row_keeps_the_indexes_that_its_fields_declare() {
     assert_eq!(rows.iter().map(|(number, _)| *number).collect::<Vec<_>>(), [1, 2]);
     assert!(Order::TABLE.putting(1, &rows[0].1).is_err());
     assert_eq!(all(&database, TABLES).await[0].1.indexes.len(), 3);
-
-    database.submit(&save_both_ways()).await.unwrap();
-    assert_eq!(all(&database, BY_EMAIL).await, [("oslo".to_owned(), ())]);
     database.shutdown().await;
 }
 

@@ -52,7 +52,7 @@ async fn deploy(folder: &Path, table: impl Into<Definition>) -> Result<Plimsoll,
     let table = table.into();
     let opened = builder()
         .folder(folder)
-        .thunks::<(Book, Join)>()
+        .thunk::<Book>()
         .table(table.clone())
         .open()
         .await;
@@ -180,7 +180,11 @@ async fn no_table_removes_what_another_one_owns() {
             .unwrap_err()
             .contains("an index of table users")
     );
-    let database = deploy(folder.path(), named("teams")).await.unwrap();
+    let both = builder()
+        .folder(folder.path())
+        .table(named("users"))
+        .table(named("teams"));
+    let database = both.thunk::<Join>().open().await.unwrap();
     database.submit(&join()).await.unwrap();
     database.clear_table("teams").await.unwrap();
     assert_eq!(all(&database, NAMES).await, [("ann".to_owned(), ())]);

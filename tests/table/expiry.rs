@@ -63,7 +63,7 @@ async fn an_expired_row_is_gone_for_all_readers_and_is_collected_in_an_idle_data
     for (at, count) in [(written, if written < end { 3 } else { 0 }), (end.max(written), 0)] {
         let snapshot = database.snapshot(ReadMode::At(at)).await.unwrap();
         let found = snapshot
-            .read(Query::scan(Scan::forward(KeyRange::from(Key::default()), 9)))
+            .read(Query::scan(Scan::forward(KeyRange::prefix("leases".into()), 9)))
             .await
             .unwrap();
         assert_eq!(found.ranges[0].len(), count);

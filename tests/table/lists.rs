@@ -271,7 +271,7 @@ async fn a_client_counts_and_deletes_only_within_its_scope() {
         outside.count(STRICT, Article::TABLE, tagged("a", 9)).await,
         "articles.by-tags",
     );
-    assert_fails(inside.submit(&purge(Article::TABLE.all())).await, "~plimsoll.");
+    assert_fails(outside.submit(&purge(Article::TABLE.all())).await, "articles");
     // Not even whether a range has rows may show through the job's own thunk.
     let call = serde_json::json!({ "table": "articles", "range": Article::TABLE.range(5..), "has_rule": true });
     assert_fails(
@@ -279,6 +279,8 @@ async fn a_client_counts_and_deletes_only_within_its_scope() {
         "articles",
     );
     assert_eq!(left_in(&database, "articles").await, (1, 2));
+    inside.submit(&purge(Article::TABLE.all())).await.unwrap();
+    assert_eq!(left_in(&database, "articles").await, (0, 0));
     database.shutdown().await;
 }
 

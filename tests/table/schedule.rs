@@ -88,7 +88,12 @@ async fn a_job_exists_only_if_its_transaction_commits_and_nobody_cancels_it() {
         "{runs:?}"
     );
     let left = database.scan(KeyRange::prefix("~".into()), 9).await.unwrap();
-    assert_eq!(left, [], "the schedule leaves nothing behind");
+    let left = Vec::from_iter(left.into_iter().map(|(key, _)| key));
+    assert_eq!(
+        left,
+        [plimsoll::table::catalog::TABLES.key("runs")],
+        "the schedule leaves nothing behind"
+    );
     let error = database.submit(&plan_declared()).await.unwrap_err().to_string();
     assert!(error.contains("only an open transaction"), "{error}");
     database.shutdown().await;

@@ -353,7 +353,8 @@ pub enum Abort {
         /// The key that the record needed and had not claimed, in a database with groups.
         unclaimed: Option<Key>,
     },
-    /// Like [`Void`](Abort::Void), because the thunk draws random numbers and its record has no seed.
+    /// Like [`Void`](Abort::Void), because the thunk draws random numbers and its record has no
+    /// seed.
     #[doc(hidden)]
     #[error("the record of thunk {thunk} has no seed for its random numbers")]
     Unseeded { thunk: ThunkId },

@@ -70,6 +70,10 @@ impl Pace {
 
 /// A request that is due to be sent to a coordinator, and the number of the attempt.
 #[derive(Clone, Debug, PartialEq)]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "nearly all are transactions, and a box would cost each one"
+)]
 pub(crate) enum Due {
     /// A request to issue a record of this transaction.
     Transaction(Transaction, u32),

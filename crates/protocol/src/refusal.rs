@@ -294,9 +294,9 @@ pub enum Refusal {
          nodes the same code, correct the rows in their divergence files, and run `plimsoll group resume {0} {1}`"
     )]
     GroupsDiffer(u32, u32),
-    /// The transaction needs an index that is still being built, a table that a migration has taken,
-    /// or a range that `delete_later` is emptying; or that work has failed. Handles retry it until
-    /// their deadline.
+    /// The transaction needs an index that is still being built, a table that a migration has
+    /// taken, or a range that `delete_later` is emptying; or that work has failed. Handles retry it
+    /// until their deadline.
     #[error(
         "{index} is still being built, migrated or emptied by `delete_later`; retry later. If that has failed, \
          `plimsoll tables` and `plimsoll jobs` say what to correct"

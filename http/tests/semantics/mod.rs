@@ -389,7 +389,10 @@ fn place(tx: &mut Evaluation<'_>, number: i32) -> Result<(), Abort> {
 }
 
 async fn with_orders() -> Service {
-    let builder = crate::shape::builder().thunk::<Place>().table(Order::TABLE);
+    let builder = crate::shape::builder()
+        .thunk::<Place>()
+        .table(Order::TABLE)
+        .table(CODES);
     let database = builder.open().await.unwrap();
     for number in [-7, 3] {
         database.submit(&place(number)).await.unwrap();
@@ -439,6 +442,24 @@ async fn the_rows_of_a_table_are_read_scanned_and_watched_with_their_types() {
     assert_eq!(change().await, json!([["ann", -7], null]));
     service.database.submit(&place(9)).await.unwrap();
     assert_eq!(change().await, json!([["ann", 9], value(9)]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_variant_in_a_key_is_found_by_the_name_that_rows_show() {
+    #[derive(plimsoll::table::TableKey)]
+    enum State {
+        OnHold,
+    }
+    const COUNTS: Table<State, u8> = Table::new("counts");
+    let database = crate::shape::builder().table(COUNTS).open().await.unwrap();
+    database
+        .submit(&COUNTS.putting(State::OnHold, &3).unwrap())
+        .await
+        .unwrap();
+    let service = Service::of(database, Access::Open).await;
+    assert_eq!(service.get("/v1/kv/on_hold?table=counts").await.json()["value"], 3);
+    let unknown = service.get("/v1/kv/closed?table=counts").await;
+    unknown.assert_error(400, "none of the variants OnHold");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,64 +5,20 @@
 //! in this process, so the handle asks them all, and lets one call of an id pass at a time.
 //! Tests: `tests/groups/database.rs`.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
-
-use tokio::sync::OwnedMutexGuard;
-
 use super::database::Plimsoll;
 use super::error::SubmitError;
 use super::shared::check_runtime;
-use plimsoll_core::id::TransactionId;
+use super::turns::Turns;
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::{Abort, Outcome, Settlement, Transaction};
 use plimsoll_engine::executor::Known;
-
-/// A lock for each given id whose call is under way.
-#[derive(Default)]
-pub(super) struct GivenIds(Mutex<BTreeMap<TransactionId, Weak<tokio::sync::Mutex<()>>>>);
-
-/// Lets the next call of an id pass when it is dropped.
-pub(super) struct Turn<'a> {
-    ids: &'a GivenIds,
-    id: TransactionId,
-    held: Option<OwnedMutexGuard<()>>,
-}
-
-impl GivenIds {
-    pub(super) async fn turn(&self, id: TransactionId) -> Turn<'_> {
-        let mut turn = Turn {
-            ids: self,
-            id,
-            held: None,
-        };
-        let lock = {
-            let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            let lock = all.get(&id).and_then(Weak::upgrade).unwrap_or_default();
-            all.insert(id, Arc::downgrade(&lock));
-            lock
-        };
-        turn.held = Some(lock.lock_owned().await);
-        turn
-    }
-}
-
-impl Drop for Turn<'_> {
-    fn drop(&mut self) {
-        self.held = None;
-        let mut all = self.ids.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if all.get(&self.id).is_some_and(|lock| lock.strong_count() == 0) {
-            all.remove(&self.id);
-        }
-    }
-}
 
 impl Plimsoll {
     /// `replayed` is a snapshot that covers the logs, unless a poison transaction blocks them.
     pub(crate) fn note_embedded_groups(&self, replayed: Option<Hlc>) {
         // From now on a replica that is still replaying is passed over.
         replayed.inspect(|at| self.shared.on_settled(*at));
-        self.shared.given_ids.get_or_init(GivenIds::default);
+        self.shared.given_ids.get_or_init(Turns::default);
     }
 
     /// The outcome that the id of this call has in any group.

@@ -33,6 +33,7 @@ mod steered;
 mod subscribed;
 mod tables;
 mod together;
+mod turns;
 pub(crate) mod watch;
 
 /// A future that is compiled once, in this crate, if a function that is never inlined makes it. The

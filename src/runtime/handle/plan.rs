@@ -38,7 +38,8 @@ pub struct DeployPlan {
 impl Plimsoll {
     /// Compares the thunks and tables of this handle with those of the cluster's active build, and
     /// changes nothing. It reads all jobs, and the rows of each table whose definition differs or
-    /// could hide a difference. To find duplicates, it holds the keys of new unique indexes in memory.
+    /// could hide a difference. To find duplicates, it holds the keys of new unique indexes in
+    /// memory.
     ///
     /// # Errors
     /// The catalog, the schedule or a table cannot be read.

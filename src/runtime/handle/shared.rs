@@ -104,7 +104,7 @@ pub(crate) struct Shared {
     /// Tells builds of the program apart, if it has replicas and tables.
     pub(crate) build: OnceLock<u64>,
     /// Only an embedded database with groups has these.
-    pub(super) given_ids: OnceLock<super::given_ids::GivenIds>,
+    pub(super) given_ids: OnceLock<super::turns::Turns>,
     /// The tables that were dropped through this handle, which it does not declare again.
     pub(crate) dropped: Mutex<BTreeSet<String>>,
     /// The tables whose key type was compared with a stored row, each with the name of that type.

@@ -163,8 +163,8 @@ impl NodeBuilder {
     }
 
     /// Counts nodes as one build even if their processors or system libraries round functions such
-    /// as `powf`, `exp` and `sin` differently. Otherwise only the nodes of one kind evaluate. Use it
-    /// on all nodes, and only if no thunk calls such a function.
+    /// as `powf`, `exp` and `sin` differently. Otherwise only the nodes of one kind evaluate. Use
+    /// it on all nodes, and only if no thunk calls such a function.
     pub fn any_processor(mut self) -> Self {
         self.is_for_any_processor = true;
         self
@@ -189,6 +189,13 @@ impl NodeBuilder {
     /// a thunk, and the digests of the replicas differ.
     pub fn evaluate_twice(mut self) -> Self {
         self.thunks.evaluate_twice();
+        self
+    }
+
+    /// Does not have the replicas repeat the first calls that this node admits of each thunk. A
+    /// thunk that is not deterministic then makes them diverge, and no longer aborts.
+    pub fn evaluate_once(mut self) -> Self {
+        self.thunks.evaluate_once();
         self
     }
 

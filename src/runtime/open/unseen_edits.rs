@@ -1,5 +1,6 @@
 //! Finds the edits that a table's definition does not show, by reading its rows: those of a type
-//! that sampling cannot see through, and those of a handwritten rule. Tests: `tests/schemas/edits.rs`.
+//! that sampling cannot see through, and those of a handwritten rule. Tests:
+//! `tests/schemas/edits.rs`.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -90,7 +91,8 @@ async fn misread_rows(database: &Plimsoll) -> Result<Option<String>, ReadError> 
     Ok(None)
 }
 
-/// Compares each handwritten rule with the entries of all rows, once this program is the active one.
+/// Compares each handwritten rule with the entries of all rows, once this program is the active
+/// one.
 pub(super) async fn check_rules(shared: Weak<Shared>) -> Option<()> {
     let registry = running(&shared)?.registry();
     for table in registry.tables() {

@@ -167,6 +167,11 @@ fn registry() -> Done<Registry> {
     registry.register::<Open>()?;
     #[cfg(not(level_2))]
     registry.table(Member::TABLE)?;
+    // Earlier releases have written these tables without registering them.
+    #[cfg(not(any(level_2, level_3, level_4, level_5, level_6)))]
+    for table in [ACCOUNTS[0].into(), ACCOUNTS[1].into(), RECEIPTS.into(), plimsoll::table::Definition::from(LATE)] {
+        registry.table(table)?;
+    }
     Ok(registry)
 }
 

@@ -75,6 +75,9 @@ pub fn builder(data: &Path) -> Builder {
         .replicas(3)
         .folder(data)
         .thunk::<Publish>()
+        .table(AUTHORS)
+        .table(POSTS)
+        .table(TOTAL)
         .deadline(Duration::from_secs(60))
 }
 

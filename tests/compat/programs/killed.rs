@@ -85,6 +85,8 @@ async fn open(directory: &Path, groups: u32) -> Result<Plimsoll, Failure> {
         builder = builder.groups(groups).place([ACCOUNTS.hashed(16), NOTES.hashed(16), BY_EMAIL.in_group(groups)]);
     }
     let builder = builder.deadline(Duration::from_secs(60));
+    let users = USERS.declaring(const { &[BY_EMAIL.index(1), BY_CITY.index(1)] });
+    let builder = builder.table(ACCOUNTS).table(NOTES).table(users);
     Ok(builder.thunks::<(Declared, Found, Save, Misread)>().open().await?)
 }
 

@@ -148,6 +148,11 @@ async fn main() -> Result<(), Failure> {
                     builder.peer(node, address.parse()?)
                 };
             }
+            // Earlier releases use the tables without registering them.
+            #[cfg(not(any(level_2, level_3, level_4, level_5, level_6)))]
+            let builder = builder
+                .table(PLAIN)
+                .table(LISTS.declaring(const { &[BY_LENGTH.index(1)] }));
             let db = builder
                 .folder(directory.join(format!("data-{own}")))
                 .thunks::<(Declared, Found, Last)>()

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use rand::Rng;
 use serde::{Deserialize, Serialize};
 
 use super::keys::{FeedName, Kind};
@@ -79,7 +78,7 @@ impl Advance {
             _ if groups != self.groups => Err(Advanced::Groups(groups)),
             (Command::Begin { replaces }, Some(state)) if replaces != Some(state.generation) => Err(Advanced::Outdated),
             (Command::Begin { .. }, _) => Ok(FeedState {
-                generation: evaluation.rng().next_u64(),
+                generation: evaluation.number_of_id(),
                 groups,
                 acknowledged: None,
                 progress: Progress::start_of(0),

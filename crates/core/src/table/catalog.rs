@@ -7,8 +7,6 @@ use std::rc::Rc;
 use serde::{Deserialize, Serialize};
 
 use super::entries::Index;
-use super::schema::Lineage;
-pub use super::schema::Variants;
 use super::{Table, range_of};
 use crate::codec::{self, decode_value, is_same_name};
 use crate::key::{INDEXES_PREFIX, Key, KeyRange, Value};
@@ -97,11 +95,6 @@ impl TableState {
         let indexes = self.indexes.iter().map(|index| &index.name).chain(&self.to_clean);
         indexes.map(String::as_str).chain([table]).map(range_of).collect()
     }
-}
-
-/// The enums in the keys of a table and its indexes.
-pub fn variants_in(state: &TableState) -> Variants {
-    Lineage::of(state).unwrap_or_default().variants
 }
 
 /// The job that builds and migrates the table with this name. Its failures are listed under this

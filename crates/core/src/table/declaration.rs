@@ -47,7 +47,8 @@ pub struct RuleCheck {
 }
 
 impl RuleCheck {
-    /// Notes whose rule the entries are known to follow. Returns the indexes to build again, if any.
+    /// Notes whose rule the entries are known to follow. Returns the indexes to build again, if
+    /// any.
     fn enter_into(&self, lineage: &mut Lineage) -> Option<&BTreeSet<String>> {
         if lineage.rule_checked_by == Some(self.program) {
             // Another node has been first with its check.

@@ -3,16 +3,8 @@
 
 use std::ops::Bound;
 
-use super::{KeyType, TableKey, name_in};
+use super::{KeyEnums, KeyType, TableKey, name_in};
 use crate::key::{Key, KeyEnum};
-
-/// The enums of a key type, each with the number of its component.
-#[doc(hidden)]
-#[derive(Debug, Default)]
-pub struct KeyEnums {
-    components: usize,
-    found: Vec<(usize, &'static KeyEnum)>,
-}
 
 impl KeyEnums {
     pub(super) fn of(list: fn(&mut Self)) -> Self {

@@ -4,8 +4,16 @@
 use uuid::Uuid;
 
 use crate::id::TransactionId;
-use crate::key::Key;
+use crate::key::{Key, KeyEnum};
 use crate::time::Hlc;
+
+/// The enums of a key type, each with the number of its component.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct KeyEnums {
+    pub(super) components: usize,
+    pub(super) found: Vec<(usize, &'static KeyEnum)>,
+}
 
 /// A type whose values are the keys of the rows of a [`Table`](super::Table).
 ///
@@ -152,7 +160,7 @@ pub trait TableKey: Sized + 'static {
 
     /// Adds the key's components in order.
     #[doc(hidden)]
-    fn list_enums(all: &mut super::KeyEnums) {
+    fn list_enums(all: &mut KeyEnums) {
         all.skip(Self::describe);
     }
 }
@@ -484,7 +492,7 @@ impl<K: TableKey> TableKey for Option<K> {
 
     const HAS_ENUMS: bool = K::HAS_ENUMS;
 
-    fn list_enums(all: &mut super::KeyEnums) {
+    fn list_enums(all: &mut KeyEnums) {
         all.add_optional::<K>();
     }
 }

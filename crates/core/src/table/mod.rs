@@ -46,10 +46,9 @@ pub mod writing;
 
 pub use cursor::{Cursor, InvalidCursor, Page};
 pub use definition::{Definition, Migration};
-pub use enums::KeyEnums;
 pub use feed::{Feed, FeedMark, InvalidFeedMark};
 pub use index::{Index, IndexEntries, IndexedTable, Indexes, Indexing, Taken};
-pub use key::{KeyError, TableKey};
+pub use key::{KeyEnums, KeyError, TableKey};
 pub use key_type::KeyType;
 pub use lookup::Lookup;
 pub use named::Row;
@@ -57,6 +56,7 @@ pub use number::Number;
 pub(crate) use partition::component;
 #[cfg(feature = "macros")]
 pub use plimsoll_macros::{Row, TableKey};
+pub use schema::{Variants, variants_in};
 pub use tuple::{ComponentOf, PrefixBounds, PrefixOf};
 
 use std::cell::Cell;

@@ -92,6 +92,11 @@ pub(super) struct Lineage {
     pub(super) variants: Variants,
 }
 
+/// The enums in the keys of a table and its indexes.
+pub fn variants_in(state: &TableState) -> Variants {
+    Lineage::of(state).unwrap_or_default().variants
+}
+
 /// For each table or index, the names of the variants by the number of their component.
 pub type Variants = BTreeMap<String, Vec<(usize, Vec<String>)>>;
 

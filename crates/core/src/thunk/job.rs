@@ -20,6 +20,9 @@ use crate::limits::{JOBS_IN_ROUND_BYTES_MAX, JOBS_IN_ROUND_MAX};
 use crate::time::Hlc;
 use crate::transaction::{Abort, ThunkId};
 
+/// The prefix of the names of Plimsoll's own thunks. No other thunk may use it.
+pub const RESERVED_PREFIX: &str = "plimsoll.";
+
 /// What the keys of all those tables begin with, and those of the catalog.
 pub const OWN_PREFIX: &str = "~plimsoll.";
 /// What the names of the thunks that maintain tables begin with.

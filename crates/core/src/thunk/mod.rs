@@ -24,6 +24,7 @@ mod legacy;
 mod level;
 mod live;
 pub mod lookahead;
+mod manifest;
 pub mod meter;
 mod operator;
 mod partitions;
@@ -56,6 +57,7 @@ pub(crate) use builtin::administer::needs_stamp;
 pub use formats::FormatError;
 pub use guards::{Guards, Seen};
 pub use job::Agenda;
+pub use job::RESERVED_PREFIX;
 pub use legacy::Guarded;
 pub use level::Level;
 pub use operator::{Operator, OperatorError};
@@ -69,7 +71,7 @@ pub use rand::{
     seq::{IndexedRandom, SliceRandom},
 };
 pub(crate) use registry::{Destination, Maintenance};
-pub use registry::{FootprintError, RESERVED_PREFIX, Registry, RegistryError, ThunkList, UnknownThunk, registry_at};
+pub use registry::{FootprintError, Registry, RegistryError, ThunkList, UnknownThunk, registry_at};
 pub use reservation::{Reservation, Reservations, Reserve};
 pub use resolve::{Resolution, Resolve};
 pub use schedule::RunFailed;

@@ -10,10 +10,11 @@ use super::build::Build;
 use super::cost::{Effects, Metered};
 use super::invocation::Invocation;
 use super::live::Live;
+use super::manifest::Program;
 use super::schema::probe::Probed;
 use super::unwind::catch;
 use super::view::{Portion, View};
-use super::{Evaluation, Registry, Thunk};
+use super::{Evaluation, Thunk};
 use crate::codec;
 use crate::codec::EncodeError;
 use crate::id::TransactionId;
@@ -104,7 +105,7 @@ pub struct Queried<O = Value> {
 impl<O> Queried<O> {
     /// Runs `function` over the snapshot `at`, for at most `cost_max`. Also returns its cost.
     pub fn run(
-        (thunk, registry, seed): (&ThunkId, &Registry, Option<&Seed>),
+        (thunk, program, seed): (&ThunkId, Program<'_>, Option<&Seed>),
         (at, stored): (Hlc, &dyn View),
         cost_max: u64,
         function: impl FnOnce(&mut Evaluation<'_>) -> Result<O, Abort>,
@@ -128,7 +129,7 @@ impl<O> Queried<O> {
             at,
             read: Footprint::new(),
             until: Hlc::MAX,
-            build: registry.build(),
+            build: program.build,
         });
         let view = Recorded {
             live: Live { stored, now: at, rules },
@@ -137,7 +138,7 @@ impl<O> Queried<O> {
         let mut metered = Metered::new(&view, 0);
         metered.limit = cost_max;
         let mut evaluation = Evaluation::of(&invocation, Access::Reading, metered);
-        evaluation.manifest = registry.manifest();
+        evaluation.manifest = program.manifest;
         evaluation.await_migrations();
         let result = catch(|| function(&mut evaluation)).unwrap_or_else(|message| {
             Err(Abort::Panicked {

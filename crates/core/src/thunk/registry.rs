@@ -5,16 +5,15 @@ mod code;
 mod destination;
 mod internal;
 mod list;
-mod manifest;
 mod meters;
 mod queries;
+mod sealing;
 mod switch;
 mod tables;
 mod terms;
 
 pub(crate) use destination::Destination;
 pub use list::ThunkList;
-pub(crate) use manifest::Manifest;
 pub(crate) use tables::Maintenance;
 
 use std::any::{Any, TypeId};
@@ -30,7 +29,9 @@ use super::access::Access;
 use super::build::Build;
 use super::cost::{Effects, Metered};
 use super::invocation::Invocation;
+use super::job::RESERVED_PREFIX;
 use super::live::Live;
+use super::manifest::Manifest;
 use super::meter::{Clock, Meter};
 use super::repetition;
 use super::unwind::catch;
@@ -46,9 +47,6 @@ use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction, hash_o
 
 use code::{Code, CodeOf, Types};
 use meters::{Function, Owner};
-
-/// The prefix of the names of Plimsoll's own thunks. No other thunk may use it.
-pub const RESERVED_PREFIX: &str = "plimsoll.";
 
 /// The thunks that can be submitted to a node and evaluated there. A clone copies the list, not the
 /// code.

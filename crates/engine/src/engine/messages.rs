@@ -29,13 +29,22 @@ use plimsoll_store::Space;
 use plimsoll_store::versions::mending::{RowsFound, RowsWanted};
 use plimsoll_store::versions::{Flush, Flushed};
 
+/// Whether a program reads the stored rows, where the definitions of its tables cannot tell.
+#[derive(Clone, Debug, Default)]
+pub struct RowCheck {
+    /// How many switches there were before the check. A later build may write other rows.
+    pub switches: u32,
+    /// The rows that it would misread, if any.
+    pub refusal: Option<String>,
+}
+
 /// An input of the engine.
 #[derive(Debug)]
 pub enum Input<C> {
     /// These thunks are registered from now on. This is the first of all inputs.
     Load(Arc<Registry>),
     /// The process has read the stored rows with its own types.
-    RowsChecked(super::RowCheck),
+    RowsChecked(RowCheck),
     /// A frame has arrived.
     Frame {
         /// The sender, which the transport has authenticated.

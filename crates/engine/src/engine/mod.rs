@@ -71,8 +71,8 @@ mod tests;
 pub use call::{Answer, Call, Caller, Page, RESIGN_PATIENCE, Tried};
 pub use log::writer::{LogWriter, MayBeFull, Synced, Write};
 pub use messages::{
-    Done, Dump, Effect, Input, Pressure, Prices, Question, ReaderRepair, Relayed, RepairReport, Report, Task, Work,
-    WorkerRepair,
+    Done, Dump, Effect, Input, Pressure, Prices, Question, ReaderRepair, Relayed, RepairReport, Report, RowCheck, Task,
+    Work, WorkerRepair,
 };
 pub use observer::Observer;
 pub use peer::Frame;
@@ -85,7 +85,7 @@ pub use quota::share::{ClientShare, Intent};
 pub use reader::Reader;
 pub use reader::local::{ColdRead, LocalReader};
 pub use repair::opening::{Opening, enable_healing};
-pub use rollout::builds::{Rollout, RowCheck};
+pub use rollout::builds::Rollout;
 pub use router::Engine;
 pub use shape::Shape;
 pub use state::dry_run::DryRunRequest;

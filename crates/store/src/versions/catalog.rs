@@ -1,7 +1,7 @@
 //! The catalog's rows and the list of reservations, as the last reads have found them.
 //!
-//! Every transaction that writes a row reads some of them. They seldom change, so they are not among
-//! the hot rows, and often they do not exist: each read would ask all layers and sorted runs.
+//! Every transaction that writes a row reads some of them. They seldom change, so they are not
+//! among the hot rows, and often they do not exist: each read would ask all layers and sorted runs.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

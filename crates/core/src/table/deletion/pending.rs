@@ -20,7 +20,8 @@ type Pending = [(JobId, KeyRange)];
 
 static KEY: LazyLock<Key> = LazyLock::new(|| Key::new(DELETIONS));
 
-/// Every write needs the row while there is one, so a thread remembers the last that it has decoded.
+/// Every write needs the row while there is one, so a thread remembers the last that it has
+/// decoded.
 fn decoded(stored: Option<Value>) -> Option<Rc<Pending>> {
     thread_local! {
         static LAST: RefCell<Option<(Value, Rc<Pending>)>> = const { RefCell::new(None) };

@@ -6,6 +6,7 @@ use uuid::Uuid;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Evaluation;
+use crate::id::TransactionId;
 use crate::record::{Rules, Seed};
 use crate::transaction::Abort;
 
@@ -18,6 +19,10 @@ const UUIDS: u64 = 1;
 pub(super) struct Draws {
     rng: Option<Xoshiro256PlusPlus>,
     uuids: u64,
+}
+
+fn rng_of(id: TransactionId) -> Xoshiro256PlusPlus {
+    Xoshiro256PlusPlus::seed_from_u64(xxh3_64(&id.as_u128().to_le_bytes()))
 }
 
 impl Evaluation<'_> {
@@ -41,7 +46,7 @@ impl Evaluation<'_> {
                     let state = [0, 1].map(|half| seed.derive([GENERATOR, half]));
                     Xoshiro256PlusPlus::from_seed(state.as_flattened().try_into().expect("twice 16 bytes"))
                 }
-                None => Xoshiro256PlusPlus::seed_from_u64(xxh3_64(&id.as_u128().to_le_bytes())),
+                None => rng_of(id),
             })
     }
 
@@ -57,6 +62,11 @@ impl Evaluation<'_> {
             self.rng().fill_bytes(&mut bytes);
         }
         uuid::Builder::from_random_bytes(bytes).into_uuid()
+    }
+
+    /// A number that follows from the id, for Plimsoll's own thunks, whose records have no seed.
+    pub(crate) fn number_of_id(&self) -> u64 {
+        rng_of(self.id).next_u64()
     }
 
     pub(in crate::thunk) fn has_drawn(&self) -> bool {

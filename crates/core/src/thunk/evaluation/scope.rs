@@ -1,8 +1,8 @@
 //! Keeps the jobs and actions of a client within that client's scope of keys.
 //!
-//! The client needs no access to the schedule, whose rows Plimsoll writes for it. Its scope is stored
-//! beside each job or action, and binds the job's run, the action's `then`, and whatever those
-//! schedule in turn. Tests: `tests/table/scoped_jobs.rs`.
+//! The client needs no access to the schedule, whose rows Plimsoll writes for it. Its scope is
+//! stored beside each job or action, and binds the job's run, the action's `then`, and whatever
+//! those schedule in turn. Tests: `tests/table/scoped_jobs.rs`.
 
 use std::rc::Rc;
 

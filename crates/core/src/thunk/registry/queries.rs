@@ -56,7 +56,7 @@ impl Registry {
         let _timer = code.meter.as_deref().and_then(Meter::start);
         let (run, cost) = code
             .coldness
-            .observe(|| Queried::run((&call.thunk, self, seed), snapshot, QUERY_COST_MAX, run));
+            .observe(|| Queried::run((&call.thunk, self.program(), seed), snapshot, QUERY_COST_MAX, run));
         if let Some(meter) = code.meter.as_ref().filter(|_| !snapshot.1.is_abandoned()) {
             meter.count(run.result.as_ref().err(), cost);
         }

@@ -243,7 +243,11 @@ impl LocalReader {
         };
         let (run, cost) = self.run(mode, |at, view| {
             let _timer = meter.and_then(Meter::start);
-            let run = || Queried::run((&id, registry, None), (at, view), LOCAL_COST_MAX, |db| query.run(db));
+            let run = || {
+                Queried::run((&id, registry.program(), None), (at, view), LOCAL_COST_MAX, |db| {
+                    query.run(db)
+                })
+            };
             coldness.observe(|| is_active(registry, view, None).then(run))
         })?;
         if matches!(run.result, Err(Abort::TooCostly { .. } | Abort::Unseeded { .. })) {

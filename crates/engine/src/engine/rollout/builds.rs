@@ -12,7 +12,7 @@ use bincode::{Decode, Encode};
 use super::takeover::{Takeover, may_declare_tables};
 use super::trusting::Trusting;
 use crate::engine::context::Context;
-use crate::engine::messages::Effect;
+use crate::engine::messages::{Effect, RowCheck};
 use crate::engine::peer::PeerMessage;
 use plimsoll_core::codec::plain_value;
 use plimsoll_core::groups::Rule;
@@ -55,15 +55,6 @@ pub struct Rollout {
     pub is_minority: bool,
     /// How many records of each thunk that it has issued needed wider claims.
     pub misses: BTreeMap<String, u64>,
-}
-
-/// Whether a program reads the stored rows, where the definitions of its tables cannot tell.
-#[derive(Clone, Debug, Default)]
-pub struct RowCheck {
-    /// How many switches there were before the check. A later build may write other rows.
-    pub switches: u32,
-    /// The rows that it would misread, if any.
-    pub refusal: Option<String>,
 }
 
 #[derive(Debug, Default)]

@@ -16,7 +16,7 @@ use crate::executor::{Computed, Decision, Release, Source};
 use crate::replica::ReplicaState;
 use plimsoll_core::id::GroupId;
 use plimsoll_core::key::{Direction, Key, KeyRange};
-use plimsoll_core::thunk::View;
+use plimsoll_core::thunk::{View, protected};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Footprint, Versioned};
 use plimsoll_store::{History, Portion, Versions, hurry};
@@ -220,7 +220,9 @@ struct Ahead<'a, S> {
 
 impl<S: ReplicaState> View for Ahead<'_, S> {
     fn get(&self, key: &Key) -> Option<Versioned> {
-        self.is_beyond.update(|was| was || !self.footprint.may_read(key));
+        // No record passes one that may write the catalog.
+        let is_awaited = self.footprint.may_read(key) || protected::is_copied(key);
+        self.is_beyond.update(|was| was || !is_awaited);
         self.snapshot.get(key)
     }
 

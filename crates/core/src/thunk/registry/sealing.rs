@@ -1,43 +1,15 @@
-//! What a program has registered at its start, which is all that its code may use.
-//!
-//! A refusal inside a thunk must be the same on every replica. The build that a record names fixes
-//! this list, whereas the registry itself grows at different moments on different nodes. So a thunk
-//! that is added later counts from the record that enters it into [`ADDED`].
-//! Tests: `tests/table/registered.rs`.
+//! Ends the registration of a program, and gives it its [`Manifest`].
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Registry;
 use crate::codec::plain_value;
-use crate::key::{Key, Value};
-use crate::table::Table;
+use crate::key::Value;
 use crate::thunk::administer::Administer;
+use crate::thunk::manifest::{Manifest, Program};
 use crate::transaction::ThunkId;
-
-/// The thunks that were registered at run time, by the hash of the manifest that lacks them.
-pub(crate) const ADDED: Table<(u64, String, u32), ()> = Table::new("~plimsoll.registered");
-
-#[derive(Debug)]
-pub(crate) struct Manifest {
-    pub(crate) tables: Vec<&'static str>,
-    /// Each index, with a table that maintains it.
-    pub(crate) indexes: BTreeMap<&'static str, &'static str>,
-    pub(crate) thunks: BTreeSet<ThunkId>,
-    pub(crate) actions: BTreeSet<&'static str>,
-    /// The tables with migrations for which calls wait, each with the names of those.
-    pub(crate) migrating: Vec<(&'static str, Vec<&'static str>)>,
-    hash: u64,
-}
-
-impl Manifest {
-    /// The key that says that `thunk` was added to this program.
-    pub(crate) fn key_of_addition(&self, thunk: &ThunkId) -> Key {
-        ADDED.key((self.hash, &thunk.name, thunk.version))
-    }
-}
 
 #[doc(hidden)]
 impl Registry {
@@ -60,6 +32,14 @@ impl Registry {
 
     pub(crate) fn manifest(&self) -> Option<&Manifest> {
         self.manifest.as_deref()
+    }
+
+    /// What a query needs to know of this program.
+    pub fn program(&self) -> Program<'_> {
+        Program {
+            build: self.build(),
+            manifest: self.manifest(),
+        }
     }
 
     /// The call after which the program may schedule a thunk that it has registered at run time.

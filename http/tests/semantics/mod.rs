@@ -453,7 +453,7 @@ async fn a_variant_in_a_key_is_found_by_the_name_that_rows_show() {
     const COUNTS: Table<State, u8> = Table::new("counts");
     let database = crate::shape::builder().table(COUNTS).open().await.unwrap();
     database
-        .submit(&COUNTS.putting(State::OnHold, &3).unwrap())
+        .submit(&COUNTS.putting(&State::OnHold, &3).unwrap())
         .await
         .unwrap();
     let service = Service::of(database, Access::Open).await;

@@ -70,6 +70,7 @@ pub(super) enum Job {
 }
 
 /// A job, and whose it is.
+#[allow(clippy::large_enum_variant, reason = "most are jobs, and a box would cost each one")]
 pub(super) enum Owned {
     Host(usize, Job),
     /// A client sends a request to the node at this place.

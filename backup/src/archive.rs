@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt, PutResult, parse_url_opts};
+use object_store::{ObjectStore, ObjectStoreExt, parse_url_opts};
 use plimsoll_core::codec::{self, Decode, Encode, Kind};
 use plimsoll_store::disk::FolderDisk;
 use plimsoll_store::disk::stray::is_stray_file;
@@ -227,10 +227,11 @@ impl Archive {
 
     async fn list_names(&self) -> object_store::Result<Vec<String>> {
         if let Some(folder) = self.folder.clone() {
-            let listed = tokio::task::spawn_blocking(move || names_in(&folder)).await;
-            return listed.map_err(io::Error::from).flatten().map_err(local_error);
+            return on_disk(move || names_in(&folder)).await;
         }
-        let found: Vec<_> = self.store.list(Some(&self.prefix)).try_collect().await?;
+        // A listing fails at a key with two slashes in a row. All our names come after this one.
+        let listing = self.store.list_with_offset(Some(&self.prefix), &self.path("a"));
+        let found: Vec<_> = listing.try_collect().await?;
         let name = |object: object_store::ObjectMeta| {
             let parts = object.location.prefix_match(&self.prefix)?;
             let parts: Vec<String> = parts.map(|part| part.as_ref().to_owned()).collect();
@@ -245,16 +246,28 @@ impl Archive {
         name: &str,
         bytes: Vec<u8>,
     ) -> impl Future<Output = Result<(), BackupError>> + Send + use<> {
-        let (archive, path) = (self.clone(), self.path(name));
+        let (archive, name) = (self.clone(), name.to_owned());
         let bytes = Bytes::from(bytes);
-        async move { archive.request(|| archive.put(&path, bytes.clone())).await.map(drop) }
+        async move { archive.request(|| archive.put(&name, bytes.clone())).await }
     }
 
-    async fn put(&self, path: &Path, bytes: Bytes) -> object_store::Result<PutResult> {
-        match bytes.len() < LARGE_BYTES {
-            true => self.store.put(path, bytes.into()).await,
-            false => self.uploads.run(self.upload_store.put(path, bytes.into())).await,
+    /// In a folder, the object and its directory are for their owner alone.
+    async fn put(&self, name: &str, bytes: Bytes) -> object_store::Result<()> {
+        let (path, file) = (&self.path(name), self.folder.as_ref().map(|folder| folder.join(name)));
+        if let Some(above) = file.as_ref().and_then(|file| file.parent()).map(PathBuf::from) {
+            on_disk(move || FolderDisk::create_private(&above)).await?;
         }
+        match bytes.len() < LARGE_BYTES {
+            true => self.store.put(path, bytes.into()).await?,
+            false => self.uploads.run(self.upload_store.put(path, bytes.into())).await?,
+        };
+        #[cfg(unix)]
+        if let Some(file) = file {
+            let of_owner = std::os::unix::fs::PermissionsExt::from_mode(0o600);
+            // Some file systems, such as shares, have no modes.
+            on_disk(move || std::fs::set_permissions(file, of_owner).or(Ok(()))).await?;
+        }
+        Ok(())
     }
 
     pub(crate) async fn read<T: Decode<()>>(&self, name: &str) -> Result<T, BackupError> {
@@ -293,6 +306,11 @@ impl Archive {
             })
             .buffered(OBJECTS_AT_ONCE)
     }
+}
+
+async fn on_disk<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> object_store::Result<T> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(io::Error::from).flatten().map_err(local_error)
 }
 
 fn local_error(error: io::Error) -> object_store::Error {

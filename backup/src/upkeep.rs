@@ -89,6 +89,24 @@ impl Archive {
     /// A backup that would be kept is damaged, or none is whole: nothing was deleted. Or the store
     /// fails: run it again.
     pub async fn prune(&self, keep: Keep) -> Result<u64, BackupError> {
+        let old = self.unneeded(keep).await?;
+        for name in &old {
+            self.delete(name).await?;
+        }
+        Ok(old.len() as u64)
+    }
+
+    /// How many objects [`prune`](Archive::prune) would delete.
+    ///
+    /// # Errors
+    ///
+    /// The same as for that.
+    pub async fn prunable(&self, keep: Keep) -> Result<u64, BackupError> {
+        Ok(self.unneeded(keep).await?.len() as u64)
+    }
+
+    /// The objects to delete, in order.
+    async fn unneeded(&self, keep: Keep) -> Result<Vec<String>, BackupError> {
         let coverage = Coverage::read(self).await?;
         let covered = coverage.covered();
         let first = match keep {
@@ -111,10 +129,7 @@ impl Archive {
         // In this order, what an interruption leaves looks like a backup that was never finished.
         let mut old: Vec<&String> = coverage.names.iter().filter(is_old).collect();
         old.sort_by_key(|name| std::cmp::Reverse((name.ends_with("/index"), base_of(name).map(|(begun, _)| begun))));
-        for name in &old {
-            self.delete(name).await?;
-        }
-        Ok(old.len() as u64)
+        Ok(old.into_iter().cloned().collect())
     }
 
     fn listing(&self, coverage: &Coverage) -> Result<Listing, BackupError> {

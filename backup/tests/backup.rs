@@ -465,7 +465,8 @@ async fn a_prune_keeps_every_moment_of_the_backups_that_it_keeps() {
     );
     assert_eq!(archive.prune(Keep::For(Duration::from_secs(3_600))).await.unwrap(), 0);
     for count in [5, 2] {
-        archive.prune(Keep::Last(count)).await.unwrap();
+        let announced = archive.prunable(Keep::Last(count)).await.unwrap();
+        assert_eq!(archive.prune(Keep::Last(count)).await.unwrap(), announced);
         let left = archive.verify().await.unwrap();
         assert!(
             left.faults.is_empty() && left.backups.ends_with(&all.backups[11 - count..]),
@@ -563,6 +564,13 @@ async fn a_new_folder_is_private_and_memory_is_no_place() {
         .await
         .unwrap();
     assert_eq!(folder.metadata().unwrap().permissions().mode() & 0o777, 0o700);
+
+    // This one has other content, so it stays as it is.
+    let shared = Archive::open(above.path().to_str().unwrap()).unwrap();
+    shared.backup(&database().await).await.unwrap();
+    for entry in std::fs::read_dir(&above).unwrap().map(Result::unwrap) {
+        assert_eq!(entry.metadata().unwrap().permissions().mode() & 0o077, 0, "{entry:?}");
+    }
     assert!(matches!(Archive::open("memory:///x"), Err(BackupError::Place { .. })));
 }
 

@@ -89,6 +89,24 @@ fn output_that_cannot_be_written_is_a_failure() {
     assert!(String::from_utf8_lossy(&output.stderr).contains("cannot write to standard output"));
 }
 
+#[tokio::test]
+async fn a_closed_pipe_hides_no_failure() {
+    let folder = tempfile::tempdir().unwrap();
+    let database = plimsoll::Plimsoll::builder()
+        .folder(folder.path())
+        .open()
+        .await
+        .unwrap();
+    database.shutdown().await;
+    let (_, unread) = std::io::pipe().unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_plimsoll"))
+        .args(["get", "absent", "--json", "--folder"])
+        .arg(folder.path())
+        .stdout(unread)
+        .output();
+    assert_eq!(output.unwrap().status.code(), Some(3));
+}
+
 #[test]
 fn a_cluster_does_not_begin_with_a_node_that_is_named_twice() {
     let folder = tempfile::tempdir().expect("a folder for the test");

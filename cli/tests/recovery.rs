@@ -363,6 +363,8 @@ async fn a_follower_has_the_metrics_that_the_alerts_ask_for_and_its_archive_is_l
             .count(),
         2
     );
+    let ambiguous = plimsoll(&["backup", "prune", "archive", "--keep", "6m"]);
+    assert!(refused(&ambiguous, 2).contains("minutes or months"));
     offline(&["prune", "--keep", "1"]);
     assert!(offline(&["list"]).lines().last().unwrap().starts_with("incremental"));
     let early = refused(

@@ -16,10 +16,10 @@ struct Order {
 }
 
 const STOCK: Table<String, u32> = Table::new("stock");
+const TOTALS: Table<String, plimsoll::table::Number> = Table::new("totals");
 
 #[thunk]
 fn place(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
-    STOCK.put(tx, "a", &1_000)?;
     Order {
         customer: "ann".into(),
         number: -7,
@@ -35,10 +35,13 @@ async fn tables_rows_and_keys_are_shown_with_their_types() {
         .folder(folder.path())
         .thunk::<Place>()
         .table(Order::TABLE)
+        .table(TOTALS)
         .open()
         .await
         .unwrap();
     database.submit(&place()).await.unwrap();
+    database.submit(&STOCK.putting("a", &1_000).unwrap()).await.unwrap();
+    database.submit(&TOTALS.adding("sold", 49_900)).await.unwrap();
     database.shutdown().await;
     let run = |arguments: &[&str]| plimsoll(&[arguments, &["--folder", folder.path().to_str().unwrap()]].concat());
 
@@ -63,6 +66,8 @@ async fn tables_rows_and_keys_are_shown_with_their_types() {
             "{line}"
         );
     }
+    assert!(succeeded(&run(&["scan", "--table", "totals"])).contains(r#""value":49900"#));
+    assert!(refused(&run(&["export", "--table", "order"]), 1).contains("no table \"order\""));
     assert!(refused(&run(&["get", "7", "--table", "orders"]), 2).contains("not a key of type (String, i32)"));
     assert!(succeeded(&run(&["get", "a", "--table", "stock"])).contains(r#""value":1000"#));
     assert_eq!(
@@ -77,7 +82,7 @@ async fn tables_rows_and_keys_are_shown_with_their_types() {
 
 #[thunk]
 fn remind(tx: &mut Evaluation<'_>, whom: &str) -> Result<(), Abort> {
-    tx.schedule(tx.now().hlc, &place())?;
+    tx.schedule_every("place", std::time::Duration::from_millis(100), &place())?;
     tx.schedule(
         tx.now().hlc.plus(std::time::Duration::from_secs(3_600)),
         &Remind { whom: whom.into() },
@@ -92,7 +97,7 @@ async fn imported_jobs_are_listed_retried_and_cancelled_and_a_row_goes_with_its_
     let (folder, file) = (cluster.folder().join("shop"), cluster.folder().join("all.jsonl"));
     let database = Plimsoll::builder()
         .folder(&folder)
-        .thunk::<Remind>()
+        .thunks::<(Remind, Place)>()
         .table(Order::TABLE)
         .open()
         .await

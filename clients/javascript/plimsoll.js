@@ -230,9 +230,12 @@ const text=await response.text();const answer=objectOf(text);const reason=`HTTP 
 includes(response.status)&&answer?.reason===void 0)unrouted.add(failed);return failed}function isUnrouted(failed){
 return unrouted.has(failed)}async function expectJson(response,field){if(!response.ok)throw await failureOf(
 response);const answer=objectOf(await response.text());if(answer&&field in answer)return answer;throw new Failed(
-null,{reason:`invalid response from ${response.url}`})}function isFinal(error){if(!(error instanceof
-Failed)||error.status===null||isUnrouted(error))return false;if(error.status===500)return"outcome"in
-error.answer;return error.status<500&&error.status!==408&&error.status!==429}function isUnsent(cause){
+null,{reason:`invalid response from ${response.url}`})}async function valueOf(response){const{headers}=response;
+const mayBeHidden=response.type==="cors"&&headers.get("content-type")==="application/octet-stream";if(headers.
+has("plimsoll-at")||mayBeHidden)return new Uint8Array(await response.arrayBuffer());await response.body?.
+cancel();throw new Failed(null,{reason:`invalid response from ${response.url}`})}function isFinal(error){
+if(!(error instanceof Failed)||error.status===null||isUnrouted(error))return false;if(error.status===
+500)return"outcome"in error.answer;return error.status<500&&error.status!==408&&error.status!==429}function isUnsent(cause){
 if(cause instanceof AggregateError)return cause.errors.every(isUnsent);const{syscall,code}=cause??{};
 const handshake=/CERT|^UNABLE_TO_VERIFY_LEAF_SIGNATURE$|^UND_ERR_CONNECT_TIMEOUT$/;return syscall===
 "connect"||syscall==="getaddrinfo"||handshake.test(code??"")}function hadNoEffect(error){if(!(error instanceof
@@ -394,17 +397,16 @@ true;return(await this.#submit("DELETE",keyPath(bytes),void 0,id)).removed===tru
 strict"){const bytes=toBytes(key);if(bytes.length===0){const[entry]=(await this.#page({to:"00",mode})).
 entries;return entry?toBytes(entry.value):null}const path=`${keyPath(bytes)}&mode=${encodeURIComponent(
 mode)}`;return this.#race(async(node,signal)=>{const response=await this.#request(node+path,{signal});
-if(response.ok)return new Uint8Array(await response.arrayBuffer());const failed=await failureOf(response);
-const isOfNode=response.headers.has("plimsoll-at")||response.type==="cors"&&!isUnrouted(failed);if(response.
-status===404&&isOfNode)return null;throw failed})}async*scan(prefix,how="strict"){const query=typeof how===
-"string"?{prefix:hex(toBytes(prefix??"")),mode:how}:rowsQuery(prefix,how);for(;;){const page=await this.#page(
-query);for(const entry of page.entries)yield decode(entry);if(page.next===null)return;query.after=page.
-next;query.mode="at:"+page.at}}watch(prefix="",after,{signal}={}){return closable(signal,closed=>this.#changes(
-prefix,after,closed))}consume(feed,mark,{signal}={}){const post=(step,body,closed)=>{const path=`/v1\
-/feeds/${encodeURIComponent(feed)}/${step}`;const request={method:"POST",body:JSON.stringify(body),headers:{
-"Content-Type":"application/json"}};const attempt=async(node,signal2)=>expectJson(await this.#request(
-node+path,{...request,signal:signal2}),"continues");return this.#race(attempt,closed,FEED_HEDGE_MIN_MS)};
-return closable(signal,closed=>batches({post,decode},mark??null,closed))}async query(name,args,mode="\
+if(response.ok)return valueOf(response);const failed=await failureOf(response);const isOfNode=response.
+headers.has("plimsoll-at")||response.type==="cors"&&!isUnrouted(failed);if(response.status===404&&isOfNode)
+return null;throw failed})}async*scan(prefix,how="strict"){const query=typeof how==="string"?{prefix:hex(
+toBytes(prefix??"")),mode:how}:rowsQuery(prefix,how);for(;;){const page=await this.#page(query);for(const entry of page.
+entries)yield decode(entry);if(page.next===null)return;query.after=page.next;query.mode="at:"+page.at}}watch(prefix="",after,{
+signal}={}){return closable(signal,closed=>this.#changes(prefix,after,closed))}consume(feed,mark,{signal}={}){
+const post=(step,body,closed)=>{const path=`/v1/feeds/${encodeURIComponent(feed)}/${step}`;const request={
+method:"POST",body:JSON.stringify(body),headers:{"Content-Type":"application/json"}};const attempt=async(node,signal2)=>expectJson(
+await this.#request(node+path,{...request,signal:signal2}),"continues");return this.#race(attempt,closed,
+FEED_HEDGE_MIN_MS)};return closable(signal,closed=>batches({post,decode},mark??null,closed))}async query(name,args,mode="\
 strict"){const path=`${queryPath(name,args)}&mode=${encodeURIComponent(mode)}`;try{return(await this.#fetch(
 "GET",path,"output")).output}catch(error){const isAborted=error instanceof Failed&&error.answer.outcome===
 "aborted";throw isAborted?new Aborted(error.status,error.answer):error}}live(name,args,{signal}={}){

@@ -286,7 +286,9 @@ def _origin(node: str) -> str:
     with suppress(httpx.InvalidURL):
         url = httpx.URL(node if "://" in node else "http://" + node)
         if url.scheme in ("http", "https") and url.host and (url.port or 0) < 65_536:
-            return f"{url.scheme}://{url.netloc.decode()}"
+            # A gateway may serve the node below a path.
+            path = url.raw_path.decode().partition("?")[0].rstrip("/")
+            return f"{url.scheme}://{url.netloc.decode()}{path}"
     raise ValueError(f"{node!r} is not a node's address; give one like http://127.0.0.1:7480")
 
 
@@ -306,13 +308,17 @@ def _failure(response: httpx.Response) -> Failed:
     return failed
 
 
+def _invalid(response: httpx.Response) -> Failed:
+    return Failed(None, {"reason": f"invalid response from {response.url.netloc.decode()}"})
+
+
 def _expect(response: httpx.Response, field: str) -> dict[str, Any]:
     """Returns the JSON of a successful response, which must have this field."""
     if not response.is_success:
         raise _failure(response)
     answer = _object(response)
     if answer is None or field not in answer:
-        raise Failed(None, {"reason": f"invalid response from {response.url.netloc.decode()}"})
+        raise _invalid(response)
     return answer
 
 
@@ -971,10 +977,13 @@ class AsyncPlimsoll:
 
         async def attempt(node: str) -> bytes | None:
             response = await self._http.get(node + path)
+            # A gateway's own page or 404 says nothing about the key.
+            is_of_node = "plimsoll-at" in response.headers
             if response.is_success:
-                return response.content
-            # A gateway's 404 says nothing about the key.
-            if response.status_code == 404 and "plimsoll-at" in response.headers:
+                if is_of_node:
+                    return response.content
+                raise _invalid(response)
+            if response.status_code == 404 and is_of_node:
                 return None
             raise _failure(response)
 

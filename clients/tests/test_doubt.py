@@ -128,6 +128,12 @@ def test_a_gateways_404_is_not_an_absent_key(client):
     assert (result["error"], result["status"]) == ("Failed", 404)
 
 
+def test_a_gateways_page_is_not_a_value(client):
+    with Scripted((200, "<h1>Back soon</h1>")) as gateway:
+        [result] = client.results([gateway.url], ("get", "k"), deadline=2)
+    assert result["error"] == "Failed"
+
+
 NO_ROUTE = [(404, "no such route"), (404, {"message": "no route"}), (405, ""), (421, "")]
 
 

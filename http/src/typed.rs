@@ -1,6 +1,6 @@
 //! The rows of tables as JSON, without the types of the program that wrote them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll::Plimsoll;
 use plimsoll::Refusal;
@@ -9,13 +9,15 @@ use plimsoll::query::{Query, ReadMode, Scan};
 use plimsoll::runtime::ReadError;
 use plimsoll::table::catalog::TABLES;
 use plimsoll::thunk::Registry;
+use plimsoll_core::codec::outline_of;
 use plimsoll_core::codec::value::annex::annex_at;
 use plimsoll_core::codec::{Datum, decode_value};
 use plimsoll_core::feed::FeedName;
 use plimsoll_core::feed::access::key_type_of;
 use plimsoll_core::table::key_type::key_prefix;
 use plimsoll_core::table::{KeyType, name_in, range_of};
-use plimsoll_core::table::{Variants, variants_in};
+use plimsoll_core::table::{Number, Variants, outline_in, variants_in};
+use plimsoll_core::thunk::Operator;
 use serde_json::{Value as Json, json};
 
 use crate::exact;
@@ -26,6 +28,8 @@ use crate::exact;
 pub struct Typed {
     key_types: BTreeMap<String, Vec<u8>>,
     variants: Variants,
+    /// The tables of [`Number`]s, whose rows do not describe themselves.
+    of_numbers: BTreeSet<String>,
 }
 
 impl Typed {
@@ -33,8 +37,11 @@ impl Typed {
     pub async fn of(database: &Plimsoll) -> Self {
         let all = Scan::forward(TABLES.all(), usize::MAX);
         let tables = database.rows(ReadMode::Snapshot, TABLES, all).await.unwrap_or_default();
-        let mut typed = Self::default();
+        let (mut typed, number) = (Self::default(), outline_of::<Number>());
         for (name, table) in tables {
+            if outline_in(&table) == Some(number) {
+                typed.of_numbers.insert(name.clone());
+            }
             typed.variants.extend(variants_in(&table));
             typed.key_types.insert(name, table.key_description);
         }
@@ -45,7 +52,7 @@ impl Typed {
     pub(crate) fn of_feed(registry: &Registry, name: &FeedName) -> Self {
         Self {
             key_types: [(name.table.clone(), key_type_of(registry, name))].into(),
-            variants: Variants::new(),
+            ..Self::default()
         }
     }
 
@@ -65,13 +72,27 @@ impl Typed {
         }
         match value.map(|value| (value, annexed.and_then(|_| decode_value::<Datum>(value).ok()))) {
             Some((_, Some(datum))) => json["value"] = json!(datum),
-            Some((value, None)) => json["raw_value"] = json!(value),
+            Some((value, None)) => match Operator::number(value) {
+                Ok(number) if table.is_some_and(|table| self.of_numbers.contains(table)) => {
+                    json["value"] = json!(number);
+                }
+                _ => json["raw_value"] = json!(value),
+            },
             None => {}
         }
         if let Some(expiry) = annexed.and_then(|annexed| annexed.expiry) {
             json["expires"] = json!(expiry.to_string());
         }
         json
+    }
+
+    /// Whether the catalog lists a table, or it has a row that describes itself.
+    ///
+    /// # Errors
+    ///
+    /// The table could not be read.
+    pub async fn knows(&mut self, database: &Plimsoll, table: &str) -> Result<bool, ReadError> {
+        Ok(self.key_type((database, ReadMode::Strict), table).await?.is_some())
     }
 
     /// The type of the keys of a table or index, by its first row or else by the catalog.

@@ -5,7 +5,7 @@
 //! fails or hangs falls back on what is known. A stale address does no harm, since the certificate
 //! at its end shows who is there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -140,7 +140,11 @@ fn on_answer(host: &watch::Sender<Host>, name: &str, answer: io::Result<Vec<Sock
     host.send_modify(|host| {
         host.is_pending = false;
         host.failure = answer.as_ref().err().map(ToString::to_string);
-        if let Ok(addresses) = answer {
+        // A name server may rotate its answers, and successive attempts would then meet the same
+        // one.
+        if let Ok(addresses) = answer
+            && BTreeSet::from_iter(&addresses) != BTreeSet::from_iter(&host.addresses)
+        {
             host.addresses = addresses;
         }
     });
@@ -179,6 +183,17 @@ mod tests {
         let mut host = resolver.begin_lookup("db:1");
         answers.send(answer).unwrap();
         host.wait_for(|host| !host.is_pending).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn attempts_reach_every_address_although_the_answers_rotate() {
+        let (resolver, answers) = scripted();
+        let target = Address::Host("db:1".to_owned());
+        for (attempt, ports) in [[1, 2], [2, 1]].into_iter().enumerate() {
+            answer(&resolver, &answers, Ok(ports.map(at).to_vec())).await;
+            let resolved = resolver.resolve(&target, at(0), None, attempt).await.unwrap();
+            assert_eq!(resolved.address, at(attempt as u16 + 1));
+        }
     }
 
     #[tokio::test]

@@ -3,7 +3,7 @@
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 
-use socket2::SockRef;
+use socket2::{Domain, SockRef, Socket, Type};
 
 use super::name::Caller;
 
@@ -13,7 +13,13 @@ const BUFFER_BYTES: usize = 4 << 20;
 
 /// Opens the socket of `own` at `address`. A node warns if the system grants smaller buffers.
 pub(super) fn bind(address: SocketAddr, own: &Caller) -> io::Result<UdpSocket> {
-    let socket = UdpSocket::bind(address)?;
+    let socket = Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
+    if address.is_ipv6() && address.ip().is_unspecified() {
+        // Windows and the BSDs would reach no IPv4 address otherwise.
+        socket.set_only_v6(false)?;
+    }
+    socket.bind(&address.into())?;
+    let socket = UdpSocket::from(socket);
     let bytes = enlarge(&socket, BUFFER_BYTES)?;
     if bytes < BUFFER_BYTES && own.is_node() {
         tracing::warn!(

@@ -56,7 +56,9 @@ fn risk_of(rebuilt: &Rebuilt) -> Risk {
 }
 
 fn rebuild(site: &Site, edition: Edition) -> Result<Risk, String> {
-    let rebuild = Plimsoll::rebuild(site.replicas()).registry(edition.registry());
+    let rebuild = Plimsoll::rebuild(site.replicas())
+        .registry(edition.registry())
+        .accept_loss();
     let (rebuilt, folders) = match site.shape {
         Shape::Embedded(count) => (
             rebuild.into_embedded(site.path("shop.new"), count),

@@ -62,6 +62,13 @@ async fn an_embedded_database_becomes_a_cluster_that_takes_new_members_and_goes_
     assert_eq!(balance(&nodes[3]).await, Some(2000));
     join_all(nodes.into_iter().map(Plimsoll::shutdown)).await;
 
+    let minority = || Plimsoll::rebuild([4, 1].map(data));
+    let refusal = minority().into_embedded(&back, 1).unwrap_err().to_string();
+    assert!(refusal.contains("[n2, n3] were not given"), "{refusal}");
+    let accepted = minority()
+        .accept_loss()
+        .into_embedded(back.with_extension("partial"), 1);
+    assert_eq!(accepted.unwrap().missing.len(), 2);
     let rebuilt = Plimsoll::rebuild([4, 1, 2].map(data)).into_embedded(&back, 1).unwrap();
     assert_eq!(rebuilt.missing, [NodeId::new(3)]);
     assert_eq!(balance(&embedded(&back, 1).open().await.unwrap()).await, Some(2000));

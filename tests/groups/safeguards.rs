@@ -122,7 +122,8 @@ fn rebuild(cluster: &Cluster, sources: &[u32], nodes: u32) -> Result<Rebuilt, Op
     let rebuild = Plimsoll::rebuild(sources.iter().map(|node| path("node", *node)))
         .thunk::<Pay>()
         .table(super::ACCOUNTS)
-        .table(super::discovery::QUEUE);
+        .table(super::discovery::QUEUE)
+        .accept_loss();
     let rebuilt = rebuild.into_nodes((1..=nodes).map(|node| (node, path("new", node))))?;
     for node in 1..=nodes {
         fs::remove_dir_all(path("node", node)).unwrap();

@@ -216,6 +216,11 @@ async fn a_job_waits_for_its_thunk_and_for_the_end_of_a_restore() {
     let database = planning().thunk::<Run>().open().await.unwrap();
     let job = database.submit(&repeat(1, SOON)).await.unwrap().output;
     database.shutdown().await;
+    let copy = planning().thunk::<Run>().for_reading().open().await.unwrap();
+    let found = all(&copy, RUNS).await;
+    tokio::time::sleep(4 * SOON).await;
+    assert_eq!(all(&copy, RUNS).await, found, "a tool that only reads runs no job");
+    copy.shutdown().await;
     let database = planning().open().await.unwrap();
     until("the failure is listed", async || {
         let failure = database.row(STRICT, FAILURES, job).await.unwrap();

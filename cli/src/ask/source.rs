@@ -61,10 +61,15 @@ impl Source {
             .map_err(|error| Failure::Failed(format!("cannot create a temporary directory: {error}")))?;
         let rebuilt = Plimsoll::rebuild([folder])
             .registry(thunks.clone())
+            .accept_loss()
             .into_embedded(copy.path(), 1);
         warn_of_missing(&rebuilt.map_err(failed)?);
         on_runtime(async {
-            let opening = Plimsoll::builder().folder(copy.path()).registry(thunks.clone()).open();
+            let opening = Plimsoll::builder()
+                .folder(copy.path())
+                .registry(thunks.clone())
+                .for_reading()
+                .open();
             let database = opening.await.map_err(failed)?;
             let done = work(&database).await;
             database.shutdown().await;

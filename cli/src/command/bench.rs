@@ -233,12 +233,12 @@ pub(crate) fn run(arguments: &BenchArguments, as_json: bool) -> Result<(), Failu
     }
     let verdict = outcome.verdict.clone();
     let report = Report::new(&plan, outcome);
-    match as_json {
-        true => print(&report.json())?,
-        false => print(report.text().as_bytes())?,
-    }
+    let printed = match as_json {
+        true => print(&report.json()),
+        false => print(report.text().as_bytes()),
+    };
     match verdict {
-        Verdict::Holds(_) | Verdict::None if report.wrong_answers == 0 => Ok(()),
+        Verdict::Holds(_) | Verdict::None if report.wrong_answers == 0 => printed,
         // The report says which check failed.
         _ => {
             say(format_args!("error: {}", report.what_is_wrong()));

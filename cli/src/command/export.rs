@@ -75,6 +75,12 @@ pub(crate) fn run(arguments: &ExportArguments, thunks: &Registry) -> Result<(), 
                 lines.clear();
             }
         }
+        if let (0, Some(typed), Some(table)) = (rows, &mut typed, &arguments.span.table)
+            && !typed.knows(database, table).await.map_err(failed)?
+        {
+            let why = format!("there is no table {table:?}; see `plimsoll tables`");
+            return Err(Failure::Failed(why));
+        }
         print(&lines)?;
         say(format_args!("{rows} rows, as they were at {}", snapshot.at()));
         Ok(())

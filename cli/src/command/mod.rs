@@ -153,10 +153,10 @@ impl Answer {
 
     /// Prints the answer.
     pub(crate) fn tell(self, as_json: bool) -> Result<(), Failure> {
-        match as_json {
-            true => print(json_line(&self.json).as_bytes())?,
-            false => print(&self.text)?,
-        }
-        self.failure.map_or(Ok(()), Err)
+        let printed = match as_json {
+            true => print(json_line(&self.json).as_bytes()),
+            false => print(&self.text),
+        };
+        self.failure.map_or(printed, Err)
     }
 }

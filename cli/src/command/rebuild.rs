@@ -62,6 +62,10 @@ pub(crate) struct RebuildArguments {
     /// Directory to write into, created if missing.
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
+    /// Go on although acknowledged transactions may be missing or torn, as when the sources are no
+    /// majority.
+    #[arg(long, conflicts_with = "groups")]
+    accept_loss: bool,
     /// For format 1: a prefix of keys outside of tables that hold typed values. May be repeated.
     #[arg(long, value_name = "PREFIX")]
     typed: Vec<String>,
@@ -76,6 +80,9 @@ pub(crate) fn run(arguments: &RebuildArguments, thunks: Registry) -> Result<Answ
     let mut rebuild = Plimsoll::rebuild(&arguments.sources).registry(thunks);
     if let Some(groups) = arguments.groups {
         rebuild = rebuild.groups(groups).place(rules);
+    }
+    if arguments.accept_loss {
+        rebuild = rebuild.accept_loss();
     }
     let shows_progress = arguments.groups.is_some() && io::stderr().is_terminal();
     if shows_progress {

@@ -15,7 +15,7 @@ import { EventReader } from "./events.js";
 import { batches, FEED_HEDGE_MIN_MS } from "./feeds.js";
 import { hex, parse, stringify } from "./json.js";
 import { BACKOFF_MIN_MS, Racer } from "./race.js";
-import { expectJson, failureOf, hadNoEffect, isFinal, isFromFuture, isUnrouted } from "./responses.js";
+import { expectJson, failureOf, hadNoEffect, isFinal, isFromFuture, isUnrouted, valueOf } from "./responses.js";
 import { Subscription } from "./subscription.js";
 import { Subscriptions } from "./subscriptions.js";
 
@@ -343,7 +343,7 @@ export class Plimsoll<Api = unknown> {
     const path = `${keyPath(bytes)}&mode=${encodeURIComponent(mode)}`;
     return this.#race(async (node, signal) => {
       const response = await this.#request(node + path, { signal });
-      if (response.ok) return new Uint8Array(await response.arrayBuffer());
+      if (response.ok) return valueOf(response);
       const failed = await failureOf(response);
       // A gateway's 404 says nothing about the key. Its CORS rules may hide the header, though.
       const isOfNode = response.headers.has("plimsoll-at") || (response.type === "cors" && !isUnrouted(failed));

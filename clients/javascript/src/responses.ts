@@ -40,6 +40,16 @@ export async function expectJson(response: Response, field: string): Promise<unk
   throw new Failed(null, { reason: `invalid response from ${response.url}` });
 }
 
+/** Returns the bytes of a successful response, unless it is a gateway's own page. */
+export async function valueOf(response: Response): Promise<Uint8Array> {
+  const { headers } = response;
+  // A gateway's CORS rules may hide the node's header, but never the type.
+  const mayBeHidden = response.type === "cors" && headers.get("content-type") === "application/octet-stream";
+  if (headers.has("plimsoll-at") || mayBeHidden) return new Uint8Array(await response.arrayBuffer());
+  await response.body?.cancel();
+  throw new Failed(null, { reason: `invalid response from ${response.url}` });
+}
+
 export function isFinal(error: unknown): boolean {
   if (!(error instanceof Failed) || error.status === null || isUnrouted(error)) return false;
   if (error.status === 500) return "outcome" in error.answer;

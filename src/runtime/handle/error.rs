@@ -141,8 +141,9 @@ impl SubmitError {
     /// happened](SubmitError::may_have_happened), submit it again under the same id.
     ///
     /// An id [from the future](Abort::FromFuture) is accepted once the database's time has come
-    /// near it. What the caller's role [does not allow](Refusal::NotAllowed) stays refused. Other
-    /// refusals count as temporary, although some last until an operator acts, so limit retries.
+    /// near it. What the caller's role [does not allow](Refusal::NotAllowed) stays refused, like
+    /// what is [too large](Refusal::TooLarge). Other refusals count as temporary, although some
+    /// last until an operator acts, so limit retries.
     pub fn is_worth_retrying(&self) -> bool {
         let is_early = matches!(
             self,
@@ -151,12 +152,12 @@ impl SubmitError {
                 ..
             }
         );
-        let is_not_allowed = matches!(
+        let is_final = matches!(
             self,
-            Self::Refused(Refusal::NotAllowed { .. } | Refusal::OutOfScope { .. })
+            Self::Refused(Refusal::NotAllowed { .. } | Refusal::OutOfScope { .. } | Refusal::TooLarge { .. })
         );
         let may_pass = matches!(self, Self::Refused(_) | Self::Unknown { .. } | Self::KeysChange { .. });
-        is_early || may_pass && !is_not_allowed
+        is_early || may_pass && !is_final
     }
 }
 

@@ -46,6 +46,7 @@ pub(crate) fn migrate_embedded(folder: &Path, replicas: usize, registry: &Regist
         FolderDisk::make_private(folder).map_err(failed(folder, "restrict its permissions"))?;
         Plimsoll::rebuild([folder])
             .registry(registry.clone())
+            .accept_loss()
             .into_embedded(new, replicas as u32)
             .map(drop)
     })
@@ -58,6 +59,7 @@ pub(crate) fn migrate_node(folder: &Path, own: NodeId, is_alone: bool, registry:
         Some(log) if is_alone && log.recovered.members().unwrap_or(&log.members) == [own] => {
             Plimsoll::rebuild([folder])
                 .registry(registry.clone())
+                .accept_loss()
                 .into_nodes([(own.number(), new)])
                 .map(drop)
         }

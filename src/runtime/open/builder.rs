@@ -57,6 +57,7 @@ pub struct Builder {
     deadline: Duration,
     memory: machine::Memory,
     evaluation_threads: usize,
+    is_for_reading: bool,
     thunks: Thunks,
 }
 
@@ -87,6 +88,7 @@ impl Default for Builder {
             deadline: DEADLINE,
             memory: machine::Memory::default(),
             evaluation_threads: machine::evaluation_threads(),
+            is_for_reading: false,
             thunks,
         }
     }
@@ -183,6 +185,14 @@ impl Builder {
     /// waits for all before it, and no thunk runs ahead of its turn to fetch rows from the disk.
     pub fn evaluation_threads(mut self, count: usize) -> Self {
         self.evaluation_threads = count;
+        self
+    }
+
+    /// Leaves the data of the folder as it is: no table is declared, and no job runs. For the
+    /// command line.
+    #[doc(hidden)]
+    pub fn for_reading(mut self) -> Self {
+        self.is_for_reading = true;
         self
     }
 
@@ -305,6 +315,9 @@ impl Builder {
                     };
                     let mut engine = Engine::new(config, shape.clone(), Some(restart), Policy::default(), gate);
                     engine.assume_current_level();
+                    if self.is_for_reading {
+                        engine.stop_jobs();
+                    }
                     let worker = enable_healing(Worker::noting(id, state, Policy::default(), notes), &log);
                     replica::start(Parts {
                         event_loop,
@@ -348,7 +361,9 @@ impl Builder {
         if has_groups {
             database.note_embedded_groups(replayed);
         }
-        if let Err(error) = tables::enter_now(&database).await {
+        if !self.is_for_reading
+            && let Err(error) = tables::enter_now(&database).await
+        {
             database.shutdown().await;
             return Err(error);
         }

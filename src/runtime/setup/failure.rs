@@ -150,6 +150,12 @@ pub enum OpenError {
     /// A replica's store cannot be opened.
     #[error(transparent)]
     Store(#[from] StoreError),
+    /// A rebuild would perhaps lack transactions that were acknowledged, for this reason.
+    #[error(
+        "nothing was written, because acknowledged transactions may be lost: {0}; give the directories of more \
+         members, or go on with `--accept-loss` or `Rebuild::accept_loss`"
+    )]
+    MayLose(String),
     /// A thunk cannot be registered.
     #[error(transparent)]
     Registry(#[from] RegistryError),

@@ -21,6 +21,9 @@ pub(super) enum Upkeep {
         /// newest backup is always kept.
         #[arg(long, value_name = "N|TIME", value_parser = keep)]
         keep: Keep,
+        /// Only count the objects that would be deleted.
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -32,6 +35,10 @@ pub(super) struct Place {
 }
 
 fn keep(text: &str) -> Result<Keep, &'static str> {
+    let mut units = text.split(|letter: char| !letter.is_alphabetic());
+    if units.any(|unit| unit.eq_ignore_ascii_case("m")) {
+        return Err("`m` could mean minutes or months; write one of those words, as in 6months");
+    }
     match (text.parse(), humantime::parse_duration(text)) {
         (Ok(count @ 1..), _) => Ok(Keep::Last(count)),
         (Err(_), Ok(time)) => Ok(Keep::For(time)),
@@ -46,6 +53,12 @@ impl Upkeep {
         let done = match self {
             Self::List(_) => archive.list().await.map(told),
             Self::Verify(_) => archive.verify().await.map(told),
+            Self::Prune {
+                keep, dry_run: true, ..
+            } => archive.prunable(*keep).await.map(|count| {
+                let text = format!("{count} objects would be deleted\n");
+                Answer::new(text, json!({ "deleted": 0, "prunable": count }))
+            }),
             Self::Prune { keep, .. } => {
                 let pruned = archive.prune(*keep).await;
                 pruned.map(|count| Answer::new(format!("{count} objects deleted\n"), json!({ "deleted": count })))

@@ -56,7 +56,7 @@ pub use number::Number;
 pub(crate) use partition::component;
 #[cfg(feature = "macros")]
 pub use plimsoll_macros::{Row, TableKey};
-pub use schema::{Variants, variants_in};
+pub use schema::{Variants, outline_in, variants_in};
 pub use tuple::{ComponentOf, PrefixBounds, PrefixOf};
 
 use std::cell::Cell;

@@ -92,6 +92,11 @@ pub(super) struct Lineage {
     pub(super) variants: Variants,
 }
 
+/// The hash of the outline of a table's row type.
+pub fn outline_in(state: &TableState) -> Option<u64> {
+    Some(Schema::of(state)?.types.outline.0)
+}
+
 /// The enums in the keys of a table and its indexes.
 pub fn variants_in(state: &TableState) -> Variants {
     Lineage::of(state).unwrap_or_default().variants

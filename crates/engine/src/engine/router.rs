@@ -149,6 +149,11 @@ impl<C: Caller> Engine<C> {
         (self.deploys.builds.shown, self.deploys.voids.stand_in) = (shown, stand_in);
     }
 
+    /// Runs no job and collects no expired row, so that the data stays as it was found.
+    pub fn stop_jobs(&mut self) {
+        self.jobs.is_stopped = true;
+    }
+
     /// Replaces no other build before an [`Input::RowsChecked`] has allowed it.
     pub fn await_row_checks(&mut self) {
         self.deploys.builds.row_check = Some(RowCheck::default());

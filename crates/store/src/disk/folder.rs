@@ -95,6 +95,15 @@ impl FolderDisk {
         })
     }
 
+    /// Creates a folder and those above it durably, for their owner alone, unless they exist.
+    ///
+    /// # Errors
+    ///
+    /// One of them cannot be created.
+    pub fn create_private(path: &Path) -> io::Result<()> {
+        create(path)
+    }
+
     /// Takes the rights of other users on a folder away. Format 1 left them as they were.
     ///
     /// # Errors

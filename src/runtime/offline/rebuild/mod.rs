@@ -48,6 +48,7 @@ pub struct Rebuild {
     /// `None` keeps the groups and their rules.
     asked: Option<Asked>,
     report: fn(Stage),
+    accepts_loss: bool,
 }
 
 /// The result of a rebuild.
@@ -101,6 +102,21 @@ fn gather_first_format(
     let marked = DiskState::open(disk, Arc::clone(registry), StateOptions::default())?;
     gathered.states.insert(GroupId::ROOT, marked);
     Ok(gathered)
+}
+
+/// Why acknowledged transactions may be missing from what was gathered, if so.
+fn loss_of(sources: &Sources, gathered: &Gathered) -> Option<String> {
+    let missing = sources.missing();
+    if let Some(why) = &gathered.cut_short {
+        Some(format!("{why}, so {} later ones would be left out", gathered.left_out))
+    } else if let Some(group) = gathered.without_majority.first() {
+        Some(format!("no majority of group {group} was given"))
+    } else if !missing.is_empty() && 2 * missing.len() >= sources.kept().members().len() {
+        Some(format!("the directories of {missing:?} were not given"))
+    } else {
+        let torn = gathered.torn.first()?;
+        Some(format!("transaction {torn} may be torn between groups"))
+    }
 }
 
 /// Fills the folder of a replica with the versions in `gathered`. Without a layout it holds all
@@ -193,6 +209,7 @@ impl Plimsoll {
             typed: None,
             asked: None,
             report: |_| {},
+            accepts_loss: false,
         }
     }
 }
@@ -206,6 +223,13 @@ impl Rebuild {
     }
 
     registration_methods!();
+
+    /// Goes on although acknowledged transactions may be missing or torn: the sources are no
+    /// majority, or their logs cannot be replayed to the end. [`Rebuilt`] then says what happened.
+    pub fn accept_loss(mut self) -> Self {
+        self.accepts_loss = true;
+        self
+    }
 
     /// For sources of format 1: the prefixes of those keys outside of tables whose values were
     /// written by `put_as`, `encode_value` or the union operator. There may be none.
@@ -238,9 +262,10 @@ impl Rebuild {
     ///
     /// # Errors
     ///
-    /// A source is in use, damaged, or of another database, a thunk is missing, or the folder
-    /// cannot be written. With other groups, also if a transaction may be missing or something
-    /// cannot be carried over. What was written by then cannot be opened: delete it.
+    /// A source is in use, damaged, or of another database, a thunk is missing, a transaction
+    /// [may be lost](Rebuild::accept_loss), or the folder cannot be written. With other groups,
+    /// also if something cannot be carried over. What was written by then cannot be opened: delete
+    /// it.
     pub fn into_embedded(self, folder: impl AsRef<Path>, replicas: u32) -> Result<Rebuilt, OpenError> {
         let folder = folder.as_ref();
         let genesis = storage::new_genesis((1..=replicas).map(NodeId::new))?;
@@ -319,6 +344,10 @@ impl Rebuild {
         });
         let copied = gathered.and_then(|mut gathered| {
             let at = gathered.bound();
+            // With other groups no loss can be accepted, and that refusal says what to do instead.
+            if let Some(loss) = loss_of(&sources, &gathered).filter(|_| !self.accepts_loss && regrouping.is_none()) {
+                return Err(OpenError::MayLose(loss));
+            }
             let (versions, bounds) = match &regrouping {
                 Some(regrouping) => {
                     let divided = scratch.join("divided");

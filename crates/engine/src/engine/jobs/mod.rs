@@ -60,6 +60,8 @@ pub(crate) enum JobStep {
 
 #[derive(Debug, Default)]
 pub(crate) struct Jobs {
+    /// Whether this node runs no job and collects no expired row.
+    pub(crate) is_stopped: bool,
     /// When to look again, if no input comes before.
     wake_at: Monotonic,
     /// How many of the engine's transactions wait for their end.
@@ -197,7 +199,7 @@ impl Jobs {
         }
         self.submit_failures(cx, time_ms, now.monotonic);
         self.wake_at = Monotonic::NEVER;
-        if !self.is_asking && self.open == 0 {
+        if !self.is_asking && self.open == 0 && !self.is_stopped {
             let mut groups = Vec::new();
             for (group, due) in cx.findings.next_jobs() {
                 self.unregistered.tend(cx, now.monotonic);

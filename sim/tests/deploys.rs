@@ -299,7 +299,12 @@ fn builds_take_turns_in_two_thousand_swarms() {
 #[test]
 fn a_build_whose_table_is_refused_fails_the_test() {
     const RETYPED: Table<String, u64> = Table::new("prices");
-    let kit = |kit: Kit| kit.workload(|_| Count::<1> { first: 0 }).clients(1).seeds([1]);
+    let kit = |kit: Kit| {
+        kit.registered(COUNTERS)
+            .workload(|_| Count::<1> { first: 0 })
+            .clients(1)
+            .seeds([1])
+    };
     let failed = kit(Kit::new().registered(PRICES))
         .deploying(kit(Kit::new().registered(RETYPED)))
         .seconds(8)

@@ -96,7 +96,10 @@ impl<const DIVISOR: u64> Thunk for Counts<DIVISOR> {
 }
 
 fn counts<const DIVISOR: u64>() -> Failed {
-    let kit = Kit::new().workload(|random| Counts::<DIVISOR> {
+    // As for the calls that come after a thunk's probation.
+    let mut program = plimsoll::thunk::Registry::with_builtins();
+    program.end_probation();
+    let kit = Kit::new().registry(program).workload(|random| Counts::<DIVISOR> {
         key: account(random.below(3)),
     });
     *kit.seconds(3).check().unwrap_err()

@@ -73,7 +73,7 @@ fn cluster(name: &str) -> Cluster {
 }
 
 async fn open(cluster: &Cluster) -> (Vec<Plimsoll>, Plimsoll) {
-    open_with(cluster, TICKETS, "first").await
+    open_with(cluster, TICKETS, "indexed").await
 }
 
 async fn open_with(cluster: &Cluster, tickets: impl Into<Definition> + Copy, build: &str) -> (Vec<Plimsoll>, Plimsoll) {
@@ -158,13 +158,20 @@ async fn contended_transactions_within_a_group_stay_there_and_never_retry() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_registered_table_is_built_while_jobs_write_it_and_its_rows_expire() {
     let cluster = cluster("groups-tables");
-    let (nodes, client) = open(&cluster).await;
+    let (nodes, client) = open_with(&cluster, PLAIN, "plain").await;
     let tenants = Vec::from_iter(0..6);
-    client.submit(&draw_each(tenants.repeat(20))).await.unwrap();
+    for &tenant in &tenants {
+        let row = |number| {
+            PLAIN
+                .entry((tenant, number), &(format!("owner {number}"), None))
+                .unwrap()
+        };
+        let entries = (0..20).map(row).chain(NEXT.entry(tenant, &20)).collect();
+        client.submit(&plimsoll::thunk::Put { entries }).await.unwrap();
+    }
     close(nodes).await;
 
-    let rebuilt = TICKETS.declaring(const { &[BY_OWNER.index(2), ENDS.index(1)] });
-    let (nodes, client) = open_with(&cluster, rebuilt, "second").await;
+    let (nodes, client) = open(&cluster).await;
     nodes[0].table_ready("tickets").await.unwrap();
     let end = client
         .snapshot(ReadMode::Strict)

@@ -149,8 +149,11 @@ async fn a_transfer_that_the_survivor_of_a_group_has_missed_is_completed_from_it
     let refusal = Plimsoll::recover(&cluster.folder.join("node-1"), Registry::with_builtins(), |_| true).unwrap_err();
     assert!(refusal.to_string().contains("has all of group 2"), "{refusal}");
     let rebuilt = rebuild(&cluster, &[1, 2, 3, 4], 6).unwrap();
-    assert_eq!((rebuilt.groups_without_majority, rebuilt.torn), (vec![2], vec![torn]));
     let nodes = open(&cluster, 1..=6).await;
+    for id in &rebuilt.torn {
+        println!("DBG {:?}", nodes[0].status(*id).await);
+    }
+    assert_eq!((rebuilt.groups_without_majority, rebuilt.torn), (vec![2], vec![torn]));
     nodes[5].submit(&pay(10, 20, 16)).await.unwrap();
     assert_eq!(balances(&nodes[0]).await, [(10, -27), (20, 19), (21, 12)]);
 }

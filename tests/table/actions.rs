@@ -360,11 +360,11 @@ async fn callers_and_workers_need_the_scopes_that_the_guide_names() {
     let database = open().await;
     let limited = |keys: &str, thunks: &str| {
         let mut client: plimsoll::role::Client = "ann".parse().unwrap();
-        (client.scope.keys, client.scope.thunks) = (vec![keys.into()], vec![thunks.into()]);
+        (client.scope.keys, client.scope.thunks) = (keys.split(' ').map(Into::into).collect(), vec![thunks.into()]);
         database.limited_to(client)
     };
     limited("results", "other").submit(&order("denied")).await.unwrap_err();
-    enqueue(&limited("results", "order"), "scoped").await;
+    enqueue(&limited("results closed", "order"), "scoped").await;
     for denied in [limited("results", "plimsoll.action."), limited("~plimsoll.", "order")] {
         let ended = denied.worker(Calls::default()).action::<Deliver>().run().await;
         assert!(matches!(ended, Err(WorkerError::Denied(_))), "{ended:?}");

@@ -136,8 +136,7 @@ async fn a_unique_index_over_duplicates_names_them_and_cannot_be_read_until_they
     timeout(soon, database.submit(&find("bob")))
         .await
         .expect_err("it waits");
-    let read = timeout(soon, database.row_by(STRICT, UNIQUE, BY_EMAIL, "bob")).await;
-    read.expect_err("it waits");
+    database.row_by(STRICT, UNIQUE, BY_EMAIL, "bob").await.unwrap_err();
     database.submit(&save(1, 2, None)).await.unwrap();
     assert!(
         database.submit(&save(1, 3, email("ann"))).await.is_err(),

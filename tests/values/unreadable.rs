@@ -198,7 +198,8 @@ async fn what_a_thunk_writes_or_gives_and_nobody_could_read_aborts_it() {
         .replicas(1)
         .thunk::<PutSparse>()
         .thunk::<Answer>()
-        .table(ONE_WAY);
+        .table(ONE_WAY)
+        .table(ROWS);
     let database = builder.open().await.expect("threads and memory");
     for in_table in [true, false] {
         let refused = database.submit(&PutSparse { in_table, note: None }).await;

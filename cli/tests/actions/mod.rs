@@ -43,8 +43,6 @@ async fn actions_are_listed_counted_restored_retried_and_cancelled() {
         cluster.asked(&[1], &["jobs", "--failed"]).await == line
     })
     .await;
-    let warns = |line: &str| line.contains("scheduled but not registered") && line.contains("forgotten");
-    until("the log names the job", async || cluster.log(1).lines().any(warns)).await;
     let list = async || cluster.asked(&[1], &["jobs"]).await;
     until("the tables are built", async || list().await.lines().count() == 3).await;
 
@@ -56,6 +54,8 @@ async fn actions_are_listed_counted_restored_retried_and_cancelled() {
         .await;
     restored.asked(&[1], &["restore", archive]).await;
     assert_eq!(restored.asked(&[1], &["jobs"]).await, list().await);
+    let warns = |line: &str| line.contains("scheduled but not registered") && line.contains("forgotten");
+    until("the log names the job", async || restored.log(1).lines().any(warns)).await;
 
     // Another test may have done so.
     drop(rustls::crypto::ring::default_provider().install_default());

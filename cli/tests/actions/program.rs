@@ -68,6 +68,7 @@ macro_rules! release {
                 registry.table(ORDERS).unwrap().table(RESULTS).unwrap();
                 registry.register::<Buy>().unwrap().action::<Charge>().unwrap();
                 registry.register::<Announce>().unwrap().action::<Mail>().unwrap();
+                registry.register::<Forgotten>().unwrap();
                 registry
             }
         }

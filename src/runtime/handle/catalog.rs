@@ -129,8 +129,13 @@ impl Plimsoll {
                             && state.is_settled()
                             && std::mem::take(&mut may_check_rule)
                         {
-                            self.check_rule(own, &state).await?;
-                            continue;
+                            let stale = self.stale_indexes(own, &state).await?;
+                            let is_edited = !stale.is_empty();
+                            // Like any other change of a definition, an edit waits for the switch.
+                            may_check_rule = !self.note_rule_check(own, stale).await && is_edited;
+                            if !may_check_rule {
+                                continue;
+                            }
                         } else if state.is_settled() {
                             let is_unchecked = |own: &&Definition| may_check && self.own(own).needs_check(&state);
                             let Some(own) = own.filter(is_unchecked) else {

@@ -47,6 +47,8 @@ impl Plimsoll {
         if settlement.ends_attempt() {
             return Ok(None);
         }
+        // A cluster, from which this database may have been rebuilt, compares arguments by name.
+        transaction.header.content = self.registry().content_by_name(&transaction.call);
         if !plimsoll_engine::executor::is_repetition(&transaction, content) {
             settlement.outcome = Outcome::Aborted(Abort::IdTaken { first: effective });
         }

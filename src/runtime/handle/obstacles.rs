@@ -138,7 +138,7 @@ impl Plimsoll {
     }
 
     /// Reads all rows, and returns the indexes whose entries this program's rule would not give.
-    pub(super) async fn stale_indexes(
+    pub(crate) async fn stale_indexes(
         &self,
         table: &Definition,
         state: &TableState,
@@ -157,10 +157,9 @@ impl Plimsoll {
         Ok(stale)
     }
 
-    /// Has the indexes built again whose rule was edited. Returns whether the catalog has noted
-    /// this check, which it does only for the active build.
-    pub(crate) async fn check_rule(&self, table: &Definition, state: &TableState) -> Result<bool, ReadError> {
-        let stale = self.stale_indexes(table, state).await?;
+    /// Has the indexes built again that [`stale_indexes`](Self::stale_indexes) has found. Returns
+    /// whether the catalog has noted this check, which it does only for the active build.
+    pub(crate) async fn note_rule_check(&self, table: &Definition, stale: BTreeSet<String>) -> bool {
         if !stale.is_empty() {
             tracing::warn!(table = table.name(), indexes = ?stale, "the rule of these indexes has changed, so they are built again");
         }
@@ -168,7 +167,7 @@ impl Plimsoll {
             stale: Some(stale),
             ..Findings::default()
         };
-        Ok(self.declare(table, found).await == Ok(Ok(())))
+        self.declare(table, found).await == Ok(Ok(()))
     }
 
     /// The first pairs of rows that would have one unique key in these indexes, among all tables of

@@ -66,6 +66,7 @@ impl Plimsoll {
         discard();
         let rebuilt = Self::rebuild([folder])
             .registry(thunks)
+            .accept_loss()
             .into_nodes([(node.number(), &proposed)]);
         let rebuilt = rebuilt.inspect_err(|_| discard())?;
         // No node may use the folder while the operator decides.

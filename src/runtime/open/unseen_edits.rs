@@ -106,9 +106,15 @@ pub(super) async fn check_rules(shared: Weak<Shared>) -> Option<()> {
                 && let Ok(Some(state)) = database.row(ReadMode::Snapshot, TABLES, table.name()).await
                 && own.is_unchanged_in(&state)
                 && state.is_settled()
-                && (!own.needs_rule_check(&state) || database.check_rule(table, &state).await == Ok(true))
             {
-                break;
+                if !own.needs_rule_check(&state) {
+                    break;
+                }
+                if let Ok(stale) = database.stale_indexes(table, &state).await
+                    && database.note_rule_check(table, stale).await
+                {
+                    break;
+                }
             }
             drop(database);
             sleep(LOOK_AGAIN).await;

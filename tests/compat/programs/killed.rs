@@ -79,15 +79,13 @@ async fn tithe(stage: Stage, number: u64) -> Result<Declared, Abort> {
     Ok(declared("staged", number, 1, 2, held / 10))
 }
 
-async fn open(directory: &Path, groups: u32) -> Result<Plimsoll, Failure> {
+fn builder(directory: &Path, groups: u32) -> plimsoll::runtime::Builder {
     let mut builder = Plimsoll::builder().replicas(3).folder(directory.join("data"));
     if groups > 0 {
         builder = builder.groups(groups).place([ACCOUNTS.hashed(16), NOTES.hashed(16), BY_EMAIL.in_group(groups)]);
     }
     let builder = builder.deadline(Duration::from_secs(60));
-    let users = USERS.declaring(const { &[BY_EMAIL.index(1), BY_CITY.index(1)] });
-    let builder = builder.table(ACCOUNTS).table(NOTES).table(users);
-    Ok(builder.thunks::<(Declared, Found, Save, Misread)>().open().await?)
+    builder.thunks::<(Declared, Found, Save, Misread)>()
 }
 
 async fn transact(db: &Plimsoll, round: u64) -> Result<(), Failure> {
@@ -126,9 +124,14 @@ async fn listing(db: &Plimsoll) -> Result<String, Failure> {
 }
 
 async fn read(directory: &Path, groups: u32) -> Result<(), Failure> {
-    let db = open(directory, groups).await?;
+    let db = builder(directory, groups).open().await?;
     let expected = std::fs::read_to_string(directory.join("expected.txt"))?;
     assert_eq!(listing(&db).await?, expected);
+    db.shutdown().await;
+
+    // The release has not registered the tables. Doing so describes their rows, which changes the bytes.
+    let users = USERS.declaring(const { &[BY_EMAIL.index(1), BY_CITY.index(1)] });
+    let db = builder(directory, groups).table(ACCOUNTS).table(NOTES).table(users).open().await?;
     transact(&db, 2).await?;
     let accounts = db.rows(ReadMode::Strict, ACCOUNTS, Scan::forward(ACCOUNTS.all(), 10)).await?;
     assert!(accounts.len() as u64 == ACCOUNT_COUNT && accounts.iter().map(|(_, held)| held).sum::<i64>() == 4000);

@@ -53,7 +53,11 @@ impl Lookup {
             return Ok(self);
         };
         let is_awaited = catalog::is_awaited(evaluation, self.table, &self.index);
-        if is_awaited && codec::follows(Rules::Level7) {
+        // A call may come before the first switch, or before the declaration that follows a restore.
+        let is_registered = evaluation
+            .manifest
+            .is_some_and(|all| all.indexes.contains_key(&*self.index));
+        if is_registered || is_awaited && codec::follows(Rules::Level7) {
             // A thunk may take any error of a lookup to mean that there is no row.
             return Err(evaluation.fail(Abort::awaiting(&self.index)));
         }

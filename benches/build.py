@@ -125,7 +125,7 @@ ON_PLIMSOLL = {
         use plimsoll::prelude::*;
         #[tokio::main]
         async fn main() {
-            let db = Plimsoll::builder()<tables><thunks>.open().await.unwrap();
+            let db = Plimsoll::builder().in_memory()<tables><thunks>.open().await.unwrap();
             <calls>
             db.shutdown().await;
         }""",

@@ -155,7 +155,7 @@ class Plimsoll:
         self.http = f"127.0.0.1:{http[1]}"
         for n in NODES:
             own = [f"--folder=data/node-{n}", f"--credentials=credentials/node-{n}"]
-            own += [f"--listen={at[n]}", f"--http=127.0.0.1:{http[n]}"]
+            own += [f"--listen={at[n]}", f"--http=127.0.0.1:{http[n]}", "--http-open"]
             self.programs.serve(program, "serve", *own, *peers, stop_with=signal.SIGKILL)
         put = [program, "put", "--cluster=credentials/client", *self.nodes, "ready", "yes"]
         self.programs.wait_until(lambda: self.programs.run(*put) is not None)

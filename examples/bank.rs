@@ -53,8 +53,7 @@ fn account(number: u32) -> Key {
     Key::from(format!("account/{number:03}").as_str())
 }
 
-/// Step 2: three replicas in this process, each in a folder of its own below `folder`. Without a
-/// folder they would be in memory.
+/// Step 2: three replicas in this process, each in a folder of its own below `folder`.
 async fn open(folder: &Path) -> Result<Plimsoll, Box<dyn Error>> {
     let builder = Plimsoll::builder().replicas(3).folder(folder).thunk::<Transfer>();
     Ok(builder.open().await?)

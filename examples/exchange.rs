@@ -58,7 +58,11 @@ fn buy(tx: &mut Evaluation<'_>, article: &str, buyer: &str, count: u64, most: u6
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let builder = Plimsoll::builder().table(OFFERS).table(NUMBERS).table(ACCOUNTS);
+    let builder = Plimsoll::builder()
+        .in_memory()
+        .table(OFFERS)
+        .table(NUMBERS)
+        .table(ACCOUNTS);
     let builder = builder.replicas(3).thunks::<(Offer, Buy)>();
     let exchange = builder.open().await?;
     for (seller, count, cents) in [("ann", 40, 120), ("bob", 30, 100), ("cid", 50, 110)] {

@@ -37,6 +37,7 @@ fn follow(tx: &mut Evaluation<'_>, name: &str) -> Result<Option<String>, Abort> 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let builder = Plimsoll::builder()
+        .in_memory()
         .replicas(3)
         .table(LINKS)
         .table(VISITS)

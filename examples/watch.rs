@@ -103,7 +103,7 @@ async fn seller(database: Plimsoll, seller: u32) -> Result<Timestamp, SubmitErro
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let database = Plimsoll::builder().replicas(3).open().await?;
+    let database = Plimsoll::builder().in_memory().replicas(3).open().await?;
     let entries = (0..GOODS).map(|number| (good(number), amount(number))).collect();
     database.submit(&Put { entries }).await?;
 

@@ -26,5 +26,5 @@ COPY --from=build --chown=65532:65532 /empty /cluster
 COPY --from=build --chown=65532:65532 /empty /tmp
 USER 65532:65532
 VOLUME /cluster
-EXPOSE 7400/udp 7480/tcp
+EXPOSE 7400/udp 7443/tcp 7480/tcp
 ENTRYPOINT ["/plimsoll"]

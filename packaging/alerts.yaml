@@ -69,7 +69,8 @@ groups:
         for: 10m
         annotations: { summary: "The last minutes cannot be restored from the backup" }
       - alert: PlimsollBackupGap
-        expr: increase(plimsoll_backup_gaps_total[1h]) > 0
+        # A follower that comes back after a gap has noticed it before its first scrape, so no counter rises.
+        expr: time() - (max_over_time(plimsoll_backup_gap_timestamp_seconds[1h]) > 0) < 3600
         annotations: { summary: "The backup has missed changes, so some moments cannot be restored" }
       - alert: PlimsollIndexFailed
         expr: plimsoll_tables_failed > 0

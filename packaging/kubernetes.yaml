@@ -20,7 +20,7 @@ spec:
   selector: { app: plimsoll }
   ports:
     - { name: quic, port: 7400, protocol: UDP }
-    - { name: http, port: 7480, protocol: TCP }
+    - { name: https, port: 7443, protocol: TCP }
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -47,7 +47,7 @@ spec:
   template:
     metadata:
       labels: { app: plimsoll }
-      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "7480" }
+      annotations: { prometheus.io/scrape: "true", prometheus.io/scheme: https, prometheus.io/port: "7443" }
     spec:
       terminationGracePeriodSeconds: 15
       securityContext: { runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, fsGroupChangePolicy: OnRootMismatch }
@@ -70,9 +70,6 @@ spec:
               pod="${HOSTNAME##*-}"
               mkdir -p /disk/node /run/plimsoll/credentials
               chmod 700 /disk/node
-              if [ -e /genesis/genesis ] && [ ! -e /disk/node/identity ] && [ ! -e /disk/node/genesis ]; then
-                cp /genesis/genesis /disk/node/genesis
-              fi
               cp -f /credentials/*/key.pem /run/plimsoll/credentials/key.pem
               for file in certificate.pem authority.pem revoked.txt; do
                 ln -sf "/credentials/$pod/$file" "/run/plimsoll/credentials/$file"
@@ -80,7 +77,6 @@ spec:
           volumeMounts:
             - { name: disk, mountPath: /disk }
             - { name: run, mountPath: /run/plimsoll }
-            - { name: genesis, mountPath: /genesis, readOnly: true }
             # Only this pod's directory of the volume is mounted.
             - { name: keys, mountPath: /credentials/own, subPathExpr: "$(POD)", readOnly: true }
           env:
@@ -93,19 +89,21 @@ spec:
           args: [serve, --folder, /disk/node, --credentials, /run/plimsoll/credentials]
           envFrom:
             - configMapRef: { name: plimsoll }
+            # Names the first members, which begin a cluster only if all of them have empty volumes.
+            - secretRef: { name: plimsoll-founding, optional: true }
           env:
             - name: POD
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - { name: PLIMSOLL_ADVERTISE, value: "$(POD).plimsoll:7400" }
-            - { name: PLIMSOLL_HTTP, value: "0.0.0.0:7480" }
+            - { name: PLIMSOLL_HTTPS, value: "0.0.0.0:7443" }
             - { name: PLIMSOLL_HTTP_TOKENS, value: /tokens/tokens }
           ports:
             - { name: quic, containerPort: 7400, protocol: UDP }
-            - { name: http, containerPort: 7480, protocol: TCP }
+            - { name: https, containerPort: 7443, protocol: TCP }
           # Ten minutes to start. It asks /livez, because a node that waits to join is not ready.
-          startupProbe: { httpGet: { path: /livez, port: http }, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 120 }
-          livenessProbe: { httpGet: { path: /livez, port: http }, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 6 }
-          readinessProbe: { httpGet: { path: /readyz, port: http }, periodSeconds: 5, timeoutSeconds: 5 }
+          startupProbe: { httpGet: { path: /livez, port: https, scheme: HTTPS }, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 120 }
+          livenessProbe: { httpGet: { path: /livez, port: https, scheme: HTTPS }, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 6 }
+          readinessProbe: { httpGet: { path: /readyz, port: https, scheme: HTTPS }, periodSeconds: 5, timeoutSeconds: 5 }
           resources:
             requests: { cpu: "1", memory: 2Gi }
             limits: { memory: 4Gi }
@@ -118,8 +116,6 @@ spec:
       volumes:
         - { name: run, emptyDir: { medium: Memory } }
         - { name: tokens, secret: { secretName: plimsoll-tokens } }
-        # Deleted once the cluster runs, so that pods with empty volumes cannot begin it again.
-        - { name: genesis, secret: { secretName: plimsoll-genesis, optional: true } }
         - name: keys
           projected:
             sources:

@@ -142,7 +142,7 @@ page! {
 ///
 /// # #[tokio::main]
 /// # async fn main() {
-/// let error = Plimsoll::builder().thunk::<Rename<false>>().thunk::<Rename<true>>().open().await.expect_err("one is too many");
+/// let error = Plimsoll::builder().in_memory().thunk::<Rename<false>>().thunk::<Rename<true>>().open().await.expect_err("one is too many");
 /// assert_eq!(
 ///     error.to_string(),
 ///     "thunk users.rename v1 is already registered; rename one of the two or, if the code changed, give it the next version"
@@ -161,7 +161,7 @@ page! {
 ///
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let database = Plimsoll::builder().open().await?;
+/// let database = Plimsoll::builder().in_memory().open().await?;
 ///
 /// // Wrong: a thunk that is named by hand, with the arguments of another.
 /// let wrong = database.submit_encoded(Plimsoll::new_id(), ThunkId::of::<Increment>(), Value::from("7")).await;
@@ -225,7 +225,7 @@ page! {
 ///
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let database = Plimsoll::builder().thunk::<Close>().open().await?;
+/// let database = Plimsoll::builder().in_memory().thunk::<Close>().open().await?;
 /// for (close, text) in [
 ///     (Close::CountsThem, r#"writes the key "closed", which its footprint does not declare: add it to the footprint by write(key)"#),
 ///     (Close::ReadsTheOrder, r#"reads the key "order/7", which its footprint does not declare: add it to the footprint by read(key)"#),
@@ -275,7 +275,7 @@ page! {
 ///
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let database = Plimsoll::builder().thunk::<Age>().open().await?;
+/// let database = Plimsoll::builder().in_memory().thunk::<Age>().open().await?;
 /// database.submit(&Age::Write).await?;
 ///
 /// let text = database.submit(&Age::ReadAsText).await.expect_err("it is no text").to_string();
@@ -339,7 +339,7 @@ page! {
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// // In debug builds this is so without being said.
-/// let database = Plimsoll::builder().thunk::<Note>().evaluate_twice().open().await?;
+/// let database = Plimsoll::builder().in_memory().thunk::<Note>().evaluate_twice().open().await?;
 /// let names = (0..32).map(|number| format!("name-{number}")).collect();
 /// for note in [Note::Names(names), Note::Time] {
 ///     let text = database.submit(&note).await.expect_err("it comes to two things").to_string();
@@ -373,7 +373,7 @@ page! {
 ///
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let database = Plimsoll::builder().open().await?;
+/// let database = Plimsoll::builder().in_memory().open().await?;
 /// let increment = Increment { key: "visits".into(), amount: 1 };
 ///
 /// // Wrong: an id that was written down eleven minutes ago. Also wrong: one that is made up, and not of the present time.

@@ -62,7 +62,7 @@
 //! #[tokio::main]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //!     // Three replicas in this process, in memory; `.folder("bank")` keeps them on disk.
-//!     let bank = Plimsoll::builder()
+//!     let bank = Plimsoll::builder().in_memory()
 //!         .replicas(3)
 //!         .table(Account::TABLE)
 //!         .thunk::<Transfer>()

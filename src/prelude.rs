@@ -13,7 +13,7 @@
 //!
 //! # #[tokio::main(flavor = "multi_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let database = Plimsoll::builder().thunk::<Visit>().open().await?;
+//! let database = Plimsoll::builder().in_memory().thunk::<Visit>().open().await?;
 //! assert_eq!(database.submit(&visit()).await?.output, 1);
 //! # database.shutdown().await;
 //! # Ok(())
@@ -100,7 +100,7 @@ pub use plimsoll_macros::thunk;
 ///
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let shop = Plimsoll::builder().table(STOCK).query::<IsAvailable>().open().await?;
+/// let shop = Plimsoll::builder().in_memory().table(STOCK).query::<IsAvailable>().open().await?;
 /// assert!(!shop.query(&is_available("anchor")).await?);
 ///
 /// let mut live = shop.live(&is_available("anchor")).await?;

@@ -176,7 +176,12 @@ fn describe(
 
 #[tokio::test]
 async fn an_optional_reference_is_stored_as_the_owned_type() {
-    let database = Plimsoll::builder().thunk::<Describe>().open().await.unwrap();
+    let database = Plimsoll::builder()
+        .in_memory()
+        .thunk::<Describe>()
+        .open()
+        .await
+        .unwrap();
     for (call, expected) in [
         (
             describe(Some("a"), Some(&[1]), Some(&Way::In)),

@@ -462,3 +462,9 @@ async fn a_thunk_is_not_deterministic_and_a_debug_build_finds_out_unless_it_is_t
         "a registry that says so by itself is believed"
     );
 }
+
+#[tokio::test]
+async fn a_database_is_told_where_to_keep_its_data() {
+    let refusal = Plimsoll::builder().open().await.expect_err("it would keep nothing");
+    assert!(refusal.to_string().contains("`.in_memory()`"), "{refusal}");
+}

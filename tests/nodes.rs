@@ -240,8 +240,13 @@ async fn a_watch_from_elsewhere_goes_on_at_another_node_when_the_one_that_served
     let client = cluster.client(&[1, 2, 3]).await;
     let range = KeyRange::from(Key::from("key "));
     let mut watch = client.watch(range.clone()).limit(3);
-    watch.begin().await.unwrap();
     let writer = cluster.client(&[3]).await;
+    // This one is first asked after another client's write.
+    let mut unasked = client.watch(KeyRange::prefix("early".into()));
+    let entries = vec![("early".into(), "1".into())];
+    let written = writer.submit(&Put { entries }).await.unwrap();
+    assert_eq!(unasked.next().await.unwrap().changes[0].timestamp, written.timestamp);
+    watch.begin().await.unwrap();
     let mut seen: Vec<Key> = Vec::new();
     // Which one comes back in front of each round, and which one dies.
     for (round, (up, down)) in [(None, None), (None, Some(1)), (Some(1), Some(2))]

@@ -22,7 +22,7 @@ fn visit(page: &str) -> Increment {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn handlers_submit_read_watch_and_stage_with_what_they_have_captured() {
-    let database = Plimsoll::builder().open().await.unwrap();
+    let database = Plimsoll::builder().in_memory().open().await.unwrap();
     let (handle, page) = (database.clone(), "home".to_owned());
     let visits = handled(async move {
         handle.submit(&visit(&page)).await.unwrap();

@@ -433,3 +433,14 @@ async fn a_dry_run_tells_outcome_and_writes_and_nothing_happens() {
     assert_eq!(all.len(), 1);
     database.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_begins_where_it_was_made() {
+    let database = open(3).await;
+    for round in 0..20 {
+        database.submit(&put("price", "early")).await.expect("it commits");
+        let mut watch = database.watch(KeyRange::prefix("price".into()));
+        let late = database.submit(&put("price", "late")).await.expect("it commits");
+        assert_eq!(next(&mut watch).await.changes[0].timestamp, late.timestamp, "{round}");
+    }
+}

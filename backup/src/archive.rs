@@ -92,7 +92,7 @@ impl Archive {
         let folder = match place.strip_prefix("file://") {
             None if place.contains("://") => {
                 // Requests need a provider of cryptography. The program may have chosen one.
-                let _ = rustls::crypto::ring::default_provider().install_default();
+                let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
                 let url: Url = place.parse().map_err(|error| unusable(format!("{error}")))?;
                 if url.scheme() == "memory" {
                     return Err(unusable("it would be gone when the process ends".to_owned()));

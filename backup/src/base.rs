@@ -107,7 +107,7 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn entries_of_many_snapshots_are_each_read_once() {
-        let database = Plimsoll::builder().open().await.unwrap();
+        let database = Plimsoll::builder().in_memory().open().await.unwrap();
         let key = |number: u32| Key::new(format!("k/{number:02}"));
         for number in 0..20 {
             let entries = vec![(key(number), Value::new(vec![1; 1_000_000]))];

@@ -15,13 +15,13 @@
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let folder = std::env::temp_dir().join(format!("plimsoll-backup-{}", std::process::id()));
 //! # let folder = folder.to_str().expect("a name in Unicode");
-//! let shop = Plimsoll::builder().open().await?;
+//! let shop = Plimsoll::builder().in_memory().open().await?;
 //! shop.submit(&Put { entries: vec![("apples".into(), "7".into())] }).await?;
 //!
 //! let archive = Archive::open(folder)?;
 //! let backup = archive.backup(&shop).await?;
 //!
-//! let again = Plimsoll::builder().open().await?;
+//! let again = Plimsoll::builder().in_memory().open().await?;
 //! archive.restore(&again, Some(backup.upto)).await?;
 //! assert_eq!(again.get("apples").await?, Some("7".into()));
 //! # std::fs::remove_dir_all(folder)?;

@@ -11,6 +11,8 @@ pub struct Progress {
     pub upto: Option<Hlc>,
     /// How often changes were missed, so that some moments cannot be restored.
     pub gaps: u64,
+    /// When the last of those gaps was noticed.
+    pub last_gap: Option<Hlc>,
     /// How many requests to the store have failed and were repeated.
     pub store_errors: u64,
 }
@@ -46,7 +48,11 @@ impl Tracker {
     }
 
     pub(crate) fn on_gap(&self) {
-        self.change(|state| state.shown.gaps += 1);
+        let now = Hlc::from_unix_millis(plimsoll::Plimsoll::new_id().unix_millis());
+        self.change(|state| {
+            state.shown.gaps += 1;
+            state.shown.last_gap = Some(now);
+        });
     }
 
     pub(crate) fn on_store_error(&self) {

@@ -90,6 +90,7 @@ impl Archive {
     /// fails: run it again.
     pub async fn prune(&self, keep: Keep) -> Result<u64, BackupError> {
         let old = self.unneeded(keep).await?;
+        tracing::info!("deleting {} objects", old.len());
         for name in &old {
             self.delete(name).await?;
         }

@@ -33,7 +33,7 @@ use tokio::time::{sleep, timeout};
 const KEYS: u64 = 300;
 
 async fn database() -> Plimsoll {
-    Plimsoll::builder().open().await.unwrap()
+    Plimsoll::builder().in_memory().open().await.unwrap()
 }
 
 fn key(number: u64) -> Key {
@@ -402,7 +402,7 @@ async fn damage_and_other_clusters_are_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_takes_a_database_to_other_groups() {
-    let ((_, archive), grouped) = (memory(), |count| Plimsoll::builder().groups(count).open());
+    let ((_, archive), grouped) = (memory(), |count| Plimsoll::builder().in_memory().groups(count).open());
     let (shop, again) = (grouped(3).await.unwrap(), grouped(5).await.unwrap());
     write(&shop, &mut 1, 200).await;
     archive.backup(&shop).await.unwrap();
@@ -527,7 +527,7 @@ async fn refuses_earlier_ids(groups: u32) {
     let id = shop.submit(&visit).await.unwrap().id;
     archive.backup(&shop).await.unwrap();
     let open = async || {
-        let builder = Plimsoll::builder().groups(groups);
+        let builder = Plimsoll::builder().in_memory().groups(groups);
         builder.folder(folder.path().join("db")).open().await.unwrap()
     };
     let mut again = open().await;
@@ -610,7 +610,13 @@ async fn a_watch_of_the_old_database_cannot_resume_on_the_restored_one() {
     for groups in [1, 3] {
         let (lost, range) = (put(&shop, 2).await, KeyRange::prefix("k/".into()));
         let rules = [plimsoll::groups::Rule::in_group(range.clone(), groups)];
-        let again = Plimsoll::builder().groups(groups).place(rules).open().await.unwrap();
+        let again = Plimsoll::builder()
+            .in_memory()
+            .groups(groups)
+            .place(rules)
+            .open()
+            .await
+            .unwrap();
         // This one has reconnected before the restore.
         let mut early = again.watch(range.clone());
         early.begin().await.unwrap();

@@ -40,7 +40,10 @@ fn fill(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
 }
 
 async fn open() -> Plimsoll {
-    let builder = Plimsoll::builder().deadline(PATIENCE).thunks::<(Count, Fill)>();
+    let builder = Plimsoll::builder()
+        .in_memory()
+        .deadline(PATIENCE)
+        .thunks::<(Count, Fill)>();
     builder.table(LEASES).table(RUNS).open().await.unwrap()
 }
 

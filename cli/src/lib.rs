@@ -38,6 +38,7 @@ use command::call::CallArguments;
 use command::certs::CertsArguments;
 use command::compact::CompactArguments;
 use command::completions::CompletionsArguments;
+use command::delete::DeleteArguments;
 use command::doubt::{ResolveArguments, TxnStatusArguments};
 use command::export::ExportArguments;
 use command::import::ImportArguments;
@@ -51,7 +52,7 @@ use command::repair::RepairArguments;
 use command::serve::ServeArguments;
 use command::trace::TraceArguments;
 use command::watch::WatchArguments;
-use command::write::{DeleteArguments, PutArguments, TxnArguments};
+use command::write::{PutArguments, TxnArguments};
 use command::{Answer, DONE, Failure, USAGE};
 use plimsoll::thunk::Registry;
 

@@ -344,3 +344,25 @@ fn a_node_keeps_its_hosts_when_it_is_renewed_unless_others_are_given() {
         assert!(told.contains("is not a valid host; give a name such as"), "{told}");
     }
 }
+
+#[test]
+fn another_clusters_authority_is_neither_trusted_nor_asked_to_revoke() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+    for cluster in ["shop", "staging"] {
+        succeeded(&plimsoll(&["certs", "all", "--nodes", "1", "--out", &path(cluster)]));
+    }
+    let trusted = || std::fs::read(path("shop/node-1/authority.pem")).unwrap();
+    let before = trusted();
+    for command in ["trust", "revoke"] {
+        let output = plimsoll(&[
+            "certs",
+            command,
+            &path("shop/node-1"),
+            "--authority",
+            &path("staging/authority"),
+        ]);
+        assert!(refused(&output, 1).contains("belongs to cluster"));
+    }
+    assert_eq!(trusted(), before);
+}

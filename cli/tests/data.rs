@@ -281,13 +281,17 @@ async fn what_is_exported_is_imported_as_it_was() {
     assert_eq!(exported.lines().count(), 301);
     assert_eq!(
         exported.lines().next(),
-        Some(r#"{"key":{"hex":"00ff"},"value":{"hex":"ff00"}}"#)
+        Some(r#"{"key":{"hex":"00ff"},"value":{"hex":"ff00"},"first":true}"#)
     );
     let some = cluster.asked(&[1], &["export", "--prefix", "row/29"]).await;
     assert_eq!(some.lines().count(), 10);
 
     let other = one_node().await;
     let run = |text| with_input(&other, &["import", "--json"], text);
+    let (head, tail) = exported.split_once('\n').unwrap();
+    assert!(refused(&run(head), 1).contains("the last line of the export is missing"));
+    assert!(refused(&run(tail), 1).contains("the first line of the export is missing"));
+    assert!(with_input(&other, &["import", "--partial"], head).status.success());
     let imported = run(&exported);
     assert_eq!(String::from_utf8_lossy(&imported.stdout), "{\"rows\":301}\n");
     assert_eq!(other.asked(&[1], &["export"]).await, exported);

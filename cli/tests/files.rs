@@ -34,6 +34,12 @@ async fn one_node() -> Cluster {
     cluster
 }
 
+/// All rows, without the marks of the first and the last one.
+async fn exported(cluster: &Cluster) -> String {
+    let lines = cluster.asked(&[1], &["export"]).await;
+    lines.replace(r#","first":true"#, "").replace(r#","last":true"#, "")
+}
+
 /// Runs a command on a file with these bytes: by its name, or else as standard input.
 fn run(cluster: &Cluster, command: &str, bytes: &[u8], is_named: bool) -> Output {
     let path = cluster.folder().join("input");
@@ -55,7 +61,7 @@ async fn scripts_and_imports_write_the_same_rows_however_they_were_saved() {
     for (command, clean) in [("txn", script), ("import", rows)] {
         for (number, bytes) in saved(clean).iter().enumerate() {
             succeeded(&run(&cluster, command, bytes, number % 2 == 0));
-            assert_eq!(cluster.asked(&[1], &["export"]).await, rows, "{command} {number}");
+            assert_eq!(exported(&cluster).await, rows, "{command} {number}");
             cluster.asked(&[1], &["delete", "--prefix", "a/"]).await;
         }
     }
@@ -74,7 +80,7 @@ async fn scripts_and_imports_write_the_same_rows_however_they_were_saved() {
         let told = refused(&cluster.ask(&[1], &[command, "missing.txt"]).await, 2);
         assert!(told.to_lowercase().contains("missing.txt: no such file"), "{told}");
     }
-    assert_eq!(cluster.asked(&[1], &["export"]).await, "");
+    assert_eq!(exported(&cluster).await, "");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -88,7 +94,7 @@ async fn an_import_writes_exactly_the_rows_above_a_bad_line() {
         told.contains("line 2051: ") && told.contains("; 2050 rows are written"),
         "{told}"
     );
-    assert_eq!(cluster.asked(&[1], &["export"]).await, above);
+    assert_eq!(exported(&cluster).await, above);
 }
 
 #[test]

@@ -132,7 +132,7 @@ async fn a_front_that_is_suspended_relays_its_transactions() {
             .start_with(
                 node,
                 &all,
-                "profile = 'wan'\ntick = '25ms'\nhttp = '127.0.0.1:0'",
+                "profile = 'wan'\ntick = '25ms'\nhttp = '127.0.0.1:0'\nhttp_open = true",
                 "it answers http://",
             )
             .await;

@@ -38,8 +38,6 @@ async fn sighup_reloads_the_tokens_unless_their_file_is_unusable() {
     fs::write(&file, format!("reader {old}")).unwrap();
     let settings = format!("http = '127.0.0.1:0'\nhttp_tokens = '{}'\n", file.display());
     cluster.start_with(1, &[1], &settings, "it answers http://").await;
-    // Another test may have done so.
-    drop(rustls::crypto::ring::default_provider().install_default());
     let (client, url) = (Client::new(), format!("{}/v1/thunks", http(&cluster, 1)));
     let status = async |token| client.get(&url).bearer_auth(token).send().await.unwrap().status();
     for (text, logged, statuses) in [
@@ -77,8 +75,6 @@ async fn https_shows_a_certificate_that_names_the_host_and_a_renewed_one_at_once
     name_hosts(&cluster, 1, &["db1.example.org", "::1"]);
     cluster.start_with(1, &[1], settings, "it answers https://").await;
     let address: SocketAddr = http(&cluster, 1).strip_prefix("https://").unwrap().parse().unwrap();
-    // Another test may have done so.
-    drop(rustls::crypto::ring::default_provider().install_default());
     let authority = fs::read(cluster.credentials("client").join("authority.pem")).unwrap();
     let answers = async |host: &str| {
         // A connection of its own for each request, and with it a handshake.
@@ -116,8 +112,6 @@ async fn logged(cluster: &Cluster, text: &str, times: usize) {
 }
 
 async fn status_with(cluster: &Cluster, token: &str) -> u16 {
-    // Another test may have done so.
-    drop(rustls::crypto::ring::default_provider().install_default());
     let request = Client::new().get(format!("{}/v1/thunks", http(cluster, 1)));
     request.bearer_auth(token).send().await.unwrap().status().as_u16()
 }

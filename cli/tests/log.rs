@@ -75,7 +75,7 @@ impl<S: tracing::Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Spans {
 #[tokio::test]
 async fn a_submission_has_a_span_within_that_of_its_caller() {
     let spans = Spans::default();
-    let database = Plimsoll::builder().open().await.unwrap();
+    let database = Plimsoll::builder().in_memory().open().await.unwrap();
     let _log = tracing::subscriber::set_default(tracing_subscriber::registry().with(spans.clone()));
     let entries = vec![("a".into(), plimsoll::key::Value::new(b"1"))];
     let submitted = async { database.submit(&Put { entries }).await };

@@ -22,7 +22,7 @@ use crate::support::{Cluster, PATIENCE, PROGRAM, plimsoll, refused, succeeded};
 
 const PAGE: &str = include_str!("../../docs/operate/recovery.md");
 const NODES: [u32; 3] = [1, 2, 3];
-const HTTP: &str = "http = '127.0.0.1:0'";
+const HTTP: &str = "http = '127.0.0.1:0'\nhttp_open = true";
 
 /// The shell blocks of the page, in their order.
 #[derive(Clone, Copy)]
@@ -191,7 +191,6 @@ async fn rows_are_deleted_while_all_disks_are_full() {
 }
 
 fn client() -> Client {
-    let _ = rustls::crypto::ring::default_provider().install_default();
     Client::builder().no_proxy().tls_certs_only([]).build().unwrap()
 }
 
@@ -265,6 +264,7 @@ async fn a_node_is_alive_and_not_ready_while_its_directory_is_opened() {
         "--credentials=credentials/node-1",
         "--listen",
         &cluster.address(1),
+        "--http-open",
         "--http",
         &address,
     ]);

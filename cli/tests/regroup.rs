@@ -74,6 +74,7 @@ async fn a_killed_attempt_leaves_its_source_as_it_was_and_the_next_one_places_th
     let output = plimsoll(&arguments("4"));
     assert_eq!((succeeded(&output), &output.stderr[..]), (format!("{new}\n"), &b""[..]));
     let placed = Plimsoll::builder()
+        .in_memory()
         .groups(4)
         .place([Rule::in_group(KeyRange::prefix("a/1".into()), 2)]);
     for builder in [placed.folder(&new), Plimsoll::builder().folder(&old)] {

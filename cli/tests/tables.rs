@@ -68,6 +68,8 @@ async fn tables_rows_and_keys_are_shown_with_their_types() {
     }
     assert!(succeeded(&run(&["scan", "--table", "totals"])).contains(r#""value":49900"#));
     assert!(refused(&run(&["export", "--table", "order"]), 1).contains("no table \"order\""));
+    assert!(refused(&run(&["scan", "--table", "order"]), 2).contains("no table \"order\""));
+    assert!(refused(&run(&["scan", "--table", "orders", "--index", "city"]), 2).contains("no index \"city\""));
     assert!(refused(&run(&["get", "7", "--table", "orders"]), 2).contains("not a key of type (String, i32)"));
     assert!(succeeded(&run(&["get", "a", "--table", "stock"])).contains(r#""value":1000"#));
     assert_eq!(
@@ -133,6 +135,8 @@ async fn imported_jobs_are_listed_retried_and_cancelled_and_a_row_goes_with_its_
             ["waiting", "remind v1", r#"{"whom":"ann "}"#]
         ]
     );
+    let tried = run(&["jobs", "cancel", "--name", "remind", "--dry-run"]).await;
+    assert_eq!(tried, "1 would be cancelled\n");
     assert_eq!(run(&["jobs", "retry", jobs[0][0]]).await, "1 retried\n");
     assert_eq!(
         cluster.ask(&[1], &["jobs", "retry", jobs[1][0]]).await.status.code(),
@@ -214,7 +218,16 @@ async fn an_import_mixes_no_rows_into_an_indexed_table_and_fills_one_that_was_cl
     assert!(told.contains("delete --table orders --all"), "{told}");
     assert_is_in("Rome").await;
 
-    run(&["delete", "--table", "orders", "--all"]).await;
+    let clear = ["delete", "--table", "orders", "--all", "--dry-run"];
+    assert_eq!(run(&clear).await, "1 rows would be removed\n");
+    assert_eq!(
+        run(&["delete", "--prefix", "orders", "--dry-run"]).await,
+        "2 keys would be removed\n"
+    );
+    assert!(refused(&cluster.ask(&[1], &["delete", "--from", "a"]).await, 2).contains("rows of table orders"));
+    assert!(refused(&cluster.ask(&[1], &["watch", "--table", "order"]).await, 1).contains("no table"));
+    assert_is_in("Rome").await;
+    assert!(refused(&cluster.ask(&[1], &clear[..4]).await, 0).contains("removing 1 rows"));
     run(&["import", &files[1]]).await;
     assert_is_in("Oslo").await;
 }

@@ -93,6 +93,8 @@ _REFUSALS_MAX = 3
 _BATCH_REACH = 4
 # While a feed has nothing, the pause between two requests doubles from the first to the second.
 _FEED_PAUSE_MIN, _FEED_PAUSE_MAX = 0.005, 0.2
+# A query with a longer URL is posted, since gateways refuse one of 8 KB.
+_URL_LENGTH_MAX = 4000
 # What a gateway answers by itself while it has no route to a node, as during a restart.
 _NO_ROUTE = (302, 303, 307, 404, 405, 421)
 
@@ -253,9 +255,12 @@ def _json(value: object) -> bytes:
     return json.dumps(value, default=_as_hex).encode()
 
 
-def _query_path(name: str, arguments: object, mode: str) -> str:
-    given = {} if arguments is None else {"args": _json(arguments).decode()}
-    return f"/v1/query/{quote(name, safe='')}?{urlencode({**given, 'mode': mode})}"
+def _query_request(name: str, arguments: object, mode: str) -> tuple[str, str, bytes | None]:
+    """The method, path and body of a query."""
+    path = f"/v1/query/{quote(name, safe='')}?{urlencode({'mode': mode})}"
+    body = _json({} if arguments is None else arguments)
+    whole = f"{path}&{urlencode({'args': body})}"
+    return ("GET", whole, None) if len(whole) <= _URL_LENGTH_MAX else ("POST", path, body)
 
 
 def _span(
@@ -887,8 +892,7 @@ class AsyncPlimsoll:
     """A database, for the tasks of one asyncio event loop.
 
     `nodes` are addresses like `http://127.0.0.1:7480`. `authority` is the certificate file to trust
-    for HTTPS, and `deadline` is how many seconds a call keeps trying. With `strict`, a call is
-    refused if the program does not know one of its fields.
+    for HTTPS, and `deadline` is how many seconds a call keeps trying.
     """
 
     def __init__(
@@ -897,7 +901,6 @@ class AsyncPlimsoll:
         token: str | None = None,
         authority: str | os.PathLike[str] | None = None,
         deadline: float = 10.0,
-        strict: bool = False,
     ) -> None:
         if not nodes:
             raise ValueError("give at least one node, like http://127.0.0.1:7480")
@@ -913,9 +916,9 @@ class AsyncPlimsoll:
         self._doubts: dict[str, None] = {}
         self._clock = _Clock()
         self._asks_for_ids = False
+        # The first connections of new watches, for which other requests wait.
+        self._starting: set[asyncio.Task[_Events]] = set()
         headers = {"Authorization": "Bearer " + token.strip()} if token else {}
-        if strict:
-            headers["Prefer"] = "handling=strict"
         self._http = httpx.AsyncClient(
             headers=headers,
             verify=tls,
@@ -936,6 +939,8 @@ class AsyncPlimsoll:
     async def close(self) -> None:
         """Ends the subscriptions, and closes the connections."""
         self._pool.close()
+        for start in self._starting:
+            start.cancel()
         await self._http.aclose()
 
     async def call(self, thunk: str, arguments: object, id: str | None = None) -> Any:
@@ -954,7 +959,7 @@ class AsyncPlimsoll:
 
     async def put(self, key: Data, value: Data, id: str | None = None) -> str:
         """Writes a value, and returns the transaction's timestamp."""
-        key, value = to_bytes(key), b"" if value is None else to_bytes(value)
+        key, value = to_bytes(key), to_bytes(value)
         if key:
             answer = await self._submit("PUT", _key_path(key), value, id)
         else:  # The empty key has no path.
@@ -1010,27 +1015,50 @@ class AsyncPlimsoll:
             for entry in page:
                 yield entry
 
-    async def watch(
+    def watch(
         self, prefix: Data = "", after: str | None = None
     ) -> AsyncGenerator[tuple[str, list[Change]], None]:
         """Yields a cursor and a batch of changes to keys with a prefix, without end.
 
-        It starts behind `after`, a cursor or a timestamp, or else when the iteration starts.
+        It starts behind `after`, a cursor or a timestamp, or else at once: before any later request
+        of this client is sent.
         """
         query = {"hex": "true", "prefix": to_bytes(prefix).hex()}
+        if after:
+            return self._changes(query | {"after": after}, None)
+        self._check_open()
+        start = asyncio.get_running_loop().create_task(
+            self._nodes.race(partial(self._open_watch, query), _STREAM_BACKOFF_MAX, 0)
+        )
+        self._starting.add(start)
+        start.add_done_callback(self._on_started)
+        return self._changes(query, start)
 
-        async def connect(node: str) -> _Events:
-            cursor = {"after": after} if after else {}
-            return await _Events.open(self._http, node, "/v1/watch?" + urlencode(query | cursor))
+    def _on_started(self, start: asyncio.Task[_Events]) -> None:
+        self._starting.discard(start)
+        if not start.cancelled():
+            start.exception()  # Otherwise asyncio logs it, if the watch is never iterated.
 
+    async def _await_watches(self) -> None:
+        if self._starting:
+            await asyncio.wait(self._starting)
+
+    async def _open_watch(self, query: dict[str, str], node: str) -> _Events:
+        return await _Events.open(self._http, node, "/v1/watch?" + urlencode(query))
+
+    async def _changes(
+        self, query: dict[str, str], start: Awaitable[_Events] | None
+    ) -> AsyncGenerator[tuple[str, list[Change]], None]:
+        connect = partial(self._open_watch, query)
         # Only the first connection has a deadline.
-        events = await self._race(connect, _STREAM_BACKOFF_MAX)
+        events = await (start or self._race(connect, _STREAM_BACKOFF_MAX))
         while True:
             try:
                 while True:
                     event = await events.next()
                     # The cursor moves only with a complete event, so a cut one is sent again.
-                    after = event.id or after
+                    if event.id:
+                        query["after"] = event.id
                     if event.data and "changes" in (data := event.json()):
                         yield event.id, data["changes"]
             except Failed as failed:
@@ -1084,9 +1112,9 @@ class AsyncPlimsoll:
 
     async def query(self, name: str, arguments: object = None, mode: str = "strict") -> Any:
         """Runs a query function, and returns its output."""
-        path = _query_path(name, arguments, mode)
+        method, path, body = _query_request(name, arguments, mode)
         try:
-            return (await self._fetch("GET", path, "output"))["output"]
+            return (await self._fetch(method, path, "output", body))["output"]
         except Failed as failed:
             if failed.answer.get("outcome") == "aborted":
                 raise Aborted(failed.status, failed.answer) from None
@@ -1184,6 +1212,7 @@ class AsyncPlimsoll:
         hedge_min: float = 0,
     ) -> _T:
         self._check_open()
+        await self._await_watches()
         return await self._nodes.race(attempt, backoff_max, hedge_min)
 
     def _serve(self, subscription: _Subscription) -> Callable[[], None]:
@@ -1192,9 +1221,12 @@ class AsyncPlimsoll:
         self._pool.add(subscription)
         return partial(self._pool.remove, subscription)
 
-    async def _fetch(self, method: str, path: str, field: str) -> Any:
+    async def _fetch(self, method: str, path: str, field: str, body: bytes | None = None) -> Any:
+        headers = {"Content-Type": "application/json"} if body else {}
+
         async def attempt(node: str) -> dict[str, Any]:
-            return _expect(await self._http.request(method, node + path), field)
+            response = await self._http.request(method, node + path, content=body, headers=headers)
+            return _expect(response, field)
 
         return await self._race(attempt)
 
@@ -1393,8 +1425,7 @@ class Plimsoll:
     """A database. Threads may share it, and it keeps working in a forked child.
 
     `nodes` are addresses like `http://127.0.0.1:7480`. `authority` is the certificate file to trust
-    for HTTPS, and `deadline` is how many seconds a call keeps trying. With `strict`, a call is
-    refused if the program does not know one of its fields.
+    for HTTPS, and `deadline` is how many seconds a call keeps trying.
     """
 
     def __init__(
@@ -1403,7 +1434,6 @@ class Plimsoll:
         token: str | None = None,
         authority: str | os.PathLike[str] | None = None,
         deadline: float = 10.0,
-        strict: bool = False,
     ) -> None:
         self._new = partial(
             AsyncPlimsoll,
@@ -1411,7 +1441,6 @@ class Plimsoll:
             token=token,
             authority=authority,
             deadline=deadline,
-            strict=strict,
         )
         self._attach()
 
@@ -1486,9 +1515,20 @@ class Plimsoll:
     ) -> Generator[tuple[str, list[Change]], None, None]:
         """Yields a cursor and a batch of changes to keys with a prefix, without end.
 
-        It starts behind `after`, a cursor or a timestamp, or else when the iteration starts.
+        It starts behind `after`, a cursor or a timestamp, or else before this call returns.
         """
-        yield from _Background.iterate(self._client.watch(prefix, after))
+        client = self._client
+
+        async def start() -> AsyncGenerator[tuple[str, list[Change]], None]:
+            changes = client.watch(prefix, after)
+            await client._await_watches()
+            return changes
+
+        return self._iterate(_Background.run(start()))
+
+    def _iterate(self, items: AsyncGenerator[_T, None]) -> Generator[_T, None, None]:
+        # As a method, this keeps the client from being collected and closed meanwhile.
+        yield from _Background.iterate(items)
 
     def consume(self, feed: str, mark: str | None) -> Generator[FeedBatch[Any, Any], None, None]:
         """Yields the batches of a feed after the one with this mark, without end.

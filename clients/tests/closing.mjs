@@ -32,6 +32,11 @@ for (const client of [db, offline]) {
 }
 
 globalThis.fetch = real;
+// A watch that has connected, but is never iterated.
+const unused = db.watch(key);
+await db.get(key);
+await unused.return();
+
 const control = new AbortController();
 const update = await new Promise((resolve) => db.subscribe("show", { key, viewer: 1 }, resolve, control));
 assert.deepEqual([update.output, update.isConnected, typeof update.at], [[1, "two"], true, "string"]);

@@ -80,7 +80,7 @@ class Cluster:
             command = [self.binary, "serve", f"--folder=data/node-{n}"]
             command += [f"--peer={address}" for address in self.addresses]
             command += [f"--credentials=credentials/node-{n}"]
-            command += [f"--listen=127.0.0.1:{port}", f"--http=127.0.0.1:{port}"]
+            command += [f"--listen=127.0.0.1:{port}", f"--http=127.0.0.1:{port}", "--http-open"]
             if secure:
                 command += [f"--https=127.0.0.1:{tls_port}", "--http-tokens=tokens"]
             self.processes.append(self._start(n - 1, command, environment(n - 1)))

@@ -52,6 +52,13 @@ async function invoke(db, method, args) {
   if (method === "subscribe") return subscribe(db, ...args);
   if (method === "until") return until(...args);
   if (method === "stop") return subscriptions.get(args[0]).stop();
+  if (method === "late") {
+    const watch = db.watch(args[0]);
+    await db.put(args[0], "late");
+    const { value } = await watch.next();
+    await watch.return();
+    return value.changes;
+  }
   const found = [];
   if (method === "skew") {
     Date.now = () => now() + 1000 * args[0];

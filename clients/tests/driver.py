@@ -8,7 +8,8 @@ the calls to make, one after each result, where `[]` is none. A scan may end wit
 `subscribe` takes a label first. `until` waits for an update of that label with the given fields,
 which ends the list of updates that it returns, and `stop` ends the subscription. `skew` sets the
 process's clock so many seconds ahead. `meet` takes a node and a key, which it writes there, and
-waits until the test has deleted it.
+waits until the test has deleted it. `late` makes a watch of a key, writes that key, and only then
+takes the watch's first changes.
 """
 
 import asyncio
@@ -62,6 +63,18 @@ def meet(node, key):
             time.sleep(0.02)
 
 
+def late(db, key):
+    watch = db.watch(key)
+    db.put(key, "late")
+    return next(watch)[1]
+
+
+async def late_async(db, key):
+    watch = db.watch(key)
+    await db.put(key, "late")
+    return (await watch.__anext__())[1]
+
+
 def invoke(db, method, arguments):
     if method == "subscribe":
         return subscribe(db, *arguments)
@@ -69,6 +82,8 @@ def invoke(db, method, arguments):
         return STOPS[arguments[0]]()
     if method == "meet":
         return meet(*arguments) if isinstance(db, Plimsoll) else asyncio.to_thread(meet, *arguments)
+    if method == "late":
+        return (late if isinstance(db, Plimsoll) else late_async)(db, *arguments)
     if method == "skew":
         time.time_ns = lambda: TIME_NS() + arguments[0] * 10**9
         return None

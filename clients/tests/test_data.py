@@ -133,6 +133,17 @@ def test_a_watch_resumes_at_its_cursor_and_reports_deletions(client, cluster, pr
     assert (first["value"], second["key"], second["value"]) == ("1", prefix, None)
 
 
+def test_a_watch_begins_where_it_was_made(client, cluster, prefix):
+    _, changes = client.values(cluster.urls, ("put", prefix, "early"), ("late", prefix))
+    assert [change["value"] for change in changes] == ["late"]
+
+
+def test_a_missing_value_overwrites_nothing(client, cluster, prefix):
+    calls = ("put", prefix, "kept"), ("put", prefix, None), ("get", prefix)
+    _, refused, kept = client.results(cluster.urls, *calls)
+    assert (refused["error"], kept) == ("TypeError", {"value": b"kept"})
+
+
 def test_a_watch_cannot_resume_on_a_restored_cluster(client, tmp_path_factory):
     archive = tmp_path_factory.mktemp("archive")
     with Cluster(tmp_path_factory.mktemp("old"), 1) as old:

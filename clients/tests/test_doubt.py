@@ -182,3 +182,10 @@ def test_with_groups_a_call_and_its_retry_have_an_id_that_a_node_has_made(client
     assert json.loads(asked) == {"call": "shop.sell", "arguments": {"shop": 7}}
     ids = {given for given, _ in node.requests}
     assert id in ids and len(ids) == 3
+
+
+def test_a_query_that_is_too_long_for_a_url_is_posted(client):
+    arguments = {"ids": list(range(10**6, 10**6 + 1000))}
+    with Scripted((200, {"at": "1.0", "output": 7})) as node:
+        assert client.values([node.url], ("query", "profiles", arguments)) == [7]
+    assert json.loads(node.requests[0][1]) == arguments

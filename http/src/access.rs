@@ -25,7 +25,7 @@ pub enum Access {
     Open,
     /// Programs of this machine, at an address that no other reaches. A page in a browser, which
     /// may be anybody's, can only read, and only if it comes from here, unless its origin is
-    /// [allowed](crate::Api::allow_origins).
+    /// [allowed](crate::Api::allow_origins). A proxy on this machine counts as such a program.
     Machine,
     /// Who shows a token, as `Authorization: Bearer TOKEN`.
     Tokens(Tokens),
@@ -66,8 +66,8 @@ impl Access {
                 Err(Problem::new(StatusCode::FORBIDDEN, why))
             }
             Self::Closed => {
-                let why = "the data API is disabled because the node listens on a non-loopback address without tokens; \
-                     start it with --http-tokens";
+                let why = "the node has no tokens, so it serves no data over HTTP; start it with `--http-tokens FILE`, \
+                     or on a loopback address that no proxy publishes with `--http-open`";
                 Err(Problem::new(StatusCode::FORBIDDEN, why))
             }
             Self::Tokens(_) => match grant.map(|grant| grant.holder.role) {
@@ -98,8 +98,8 @@ pub(crate) async fn check(
     let has_body = !request.body().is_end_stream();
     let passed = async {
         access.allows(request.headers(), grant.as_ref(), needed, &door.origins)?;
-        // That request only reads, and is a POST because its list may not fit into a URL.
-        if path != "/v1/live" {
+        // Those requests only read, and are posted because their arguments may not fit into a URL.
+        if path != "/v1/live" && !path.starts_with("/v1/query/") {
             door.origins.check_write(&method, request.headers())?;
         }
         let database = match &client {

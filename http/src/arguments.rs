@@ -39,6 +39,17 @@ pub enum CallError {
     /// Something follows the arguments. Nothing happened.
     #[error("unexpected data after the arguments: {0}")]
     Trailing(String),
+    /// The arguments have fields that the function lacks. Nothing happened.
+    #[error(
+        "unknown fields in the arguments of {name}: {fields}; correct or remove them, or over HTTP send `Prefer: \
+         handling=lenient` to have them ignored"
+    )]
+    UnknownFields {
+        /// The function's name.
+        name: String,
+        /// The paths of the fields, as a list for a sentence.
+        fields: String,
+    },
     /// The transaction has no output.
     #[error(transparent)]
     Submit(#[from] SubmitError),
@@ -53,6 +64,7 @@ impl From<CallError> for Problem {
             CallError::Format(error) => error.into(),
             CallError::Submit(error) => error.into(),
             CallError::Query(error) => error.into(),
+            CallError::UnknownFields { .. } => Self::refused(StatusCode::BAD_REQUEST, &error.to_string()),
             CallError::Version { .. } | CallError::Trailing(_) => Self::bad(error),
         }
     }
@@ -92,8 +104,8 @@ impl Handling {
             .flat_map(|line| line.split(','))
             .filter_map(|one| one.split(';').next()?.split_once('='));
         match preferences.find(|(name, _)| name.trim().eq_ignore_ascii_case("handling")) {
-            Some((_, value)) if value.trim().trim_matches('"').eq_ignore_ascii_case("strict") => Self::Strict,
-            _ => Self::Lenient,
+            Some((_, value)) if value.trim().trim_matches('"').eq_ignore_ascii_case("lenient") => Self::Lenient,
+            _ => Self::Strict,
         }
     }
 }
@@ -157,7 +169,7 @@ impl<'a> Called<'a> {
         }
     }
 
-    /// Refuses an internal thunk, and ignored fields if the request asks for that.
+    /// Refuses an internal thunk, and unknown fields unless the request is lenient.
     pub(crate) async fn check(&self, handling: Handling) -> Result<(), Problem> {
         // The node would refuse it too, but with a status that makes clients try again.
         if self.database.registry().is_internal(&self.thunk) {
@@ -165,15 +177,22 @@ impl<'a> Called<'a> {
             let reason = format!("thunk {name} is internal, so only other thunks, jobs and actions can call it");
             return Err(Problem::refused(StatusCode::FORBIDDEN, &reason));
         }
+        if handling == Handling::Strict {
+            self.check_fields().await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn check_fields(&self) -> Result<(), CallError> {
         match &self.ignored {
-            Some(fields) if handling == Handling::Strict => Err(Box::pin(self.refusal(fields)).await),
-            _ => Ok(()),
+            Some(fields) => Err(Box::pin(self.refusal(fields)).await),
+            None => Ok(()),
         }
     }
 
     /// A field that the active build has is no mistake of the client's, which should try another
     /// node. That build says so by refusing a dry run.
-    async fn refusal(&self, fields: &str) -> Problem {
+    async fn refusal(&self, fields: &str) -> CallError {
         let Self {
             database,
             thunk,
@@ -196,7 +215,9 @@ impl<'a> Called<'a> {
         if let Some(ReadError::Refused(refusal)) = not_run {
             return SubmitError::Refused(refusal).into();
         }
-        let reason = format!("unknown fields in the arguments of {}: {fields}", thunk.name);
-        Problem::refused(StatusCode::BAD_REQUEST, &reason)
+        CallError::UnknownFields {
+            name: thunk.name.to_string(),
+            fields: fields.to_owned(),
+        }
     }
 }

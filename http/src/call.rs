@@ -17,7 +17,7 @@ use serde_json::{Value as Json, json};
 use crate::arguments::{CallError, Called, Handling};
 use crate::caller::{Allowed, Caller};
 use crate::conditions::Conditions;
-use crate::exact::Exact;
+use crate::exact::{self, Exact};
 use crate::parameters::{Segment, Text, given_id, identity, transaction_id};
 use crate::problem::Problem;
 use crate::shown;
@@ -32,7 +32,9 @@ use crate::shown;
 ///
 /// There is no output; the error says whether anything may have happened.
 pub async fn call(database: &Plimsoll, id: TransactionId, thunk: &str, arguments: &str) -> Result<Json, CallError> {
-    submit(Called::thunk(database, thunk, arguments)?, id).await
+    let called = Called::thunk(database, thunk, arguments)?;
+    called.check_fields().await?;
+    submit(called, id).await
 }
 
 /// The same for a request, which need not name an id.
@@ -113,7 +115,8 @@ pub(crate) fn output_of(registry: &Registry, thunk: &ThunkId, output: &Value) ->
     let mut writer = serde_json::Serializer::with_formatter(&mut text, Exact::default());
     let written = registry.output_into(thunk, output, &mut <dyn erased_serde::Serializer>::erase(&mut writer));
     written.map_err(|error| error.to_string())?;
-    serde_json::from_slice(&text).map_err(|error| error.to_string())
+    let text = String::from_utf8(text).expect("JSON is UTF-8");
+    exact::parse(&text).map_err(|error| error.to_string())
 }
 
 /// `GET /v1/thunks`: what can be called.

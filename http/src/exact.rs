@@ -1,12 +1,14 @@
 //! JSON without rounded integers. Parsers keep 64 bits at best, so wider ones are digits in a string.
 
 use std::any::type_name;
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io::{Result, Write};
 use std::str::FromStr;
 
 use plimsoll_core::codec::Datum;
 use serde::de::{Deserialize, Deserializer, Error};
+use serde_json::Value as Json;
 use serde_json::ser::Formatter;
 use serde_json::value::RawValue;
 
@@ -44,6 +46,26 @@ impl Formatter for Exact {
     fn end_string<W: Write + ?Sized>(&mut self, out: &mut W) -> Result<()> {
         self.is_in_string = false;
         out.write_all(b"\"")
+    }
+}
+
+/// Parses JSON, and takes every key of an object as text.
+pub(crate) fn parse(text: &str) -> serde_json::Result<Json> {
+    // `Value` takes an object whose first key begins like this for a message from its own parser.
+    if !text.contains("$serde_json::private::") {
+        return serde_json::from_str(text);
+    }
+    let part = |raw: &RawValue| parse(raw.get());
+    match text.as_bytes()[0] {
+        b'{' => {
+            let fields: BTreeMap<String, &RawValue> = serde_json::from_str(text)?;
+            fields.into_iter().map(|(name, raw)| Ok((name, part(raw)?))).collect()
+        }
+        b'[' => serde_json::from_str::<Vec<&RawValue>>(text)?
+            .into_iter()
+            .map(part)
+            .collect(),
+        _ => serde_json::from_str(text),
     }
 }
 

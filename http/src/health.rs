@@ -16,6 +16,7 @@ use plimsoll_protocol::node::Standing;
 use serde_json::{Value as Json, json};
 use tokio::time::timeout;
 
+use crate::tables::Catalog;
 use crate::{Door, shown};
 
 /// A replica of this process that takes longer than this to tell its status is not ready.
@@ -92,7 +93,10 @@ pub(crate) async fn is_half_restored(database: &Plimsoll) -> bool {
 
 /// `GET /status`: what `plimsoll status --json` says.
 pub(crate) async fn status(State(door): State<Arc<Door>>) -> axum::Json<Json> {
-    let standings = door.database.standings().await;
+    let (mut standings, catalog) = tokio::join!(door.database.standings(), Catalog::read(&door.database));
+    for status in standings.values_mut().flatten() {
+        catalog.hide_other_names(status);
+    }
     let health = door
         .database
         .health_of(standings.values().flatten().map(|status| status.node))

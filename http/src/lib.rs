@@ -8,7 +8,7 @@
 //! ```
 //! # #[tokio::main]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let database = plimsoll::Plimsoll::builder().open().await?;
+//! let database = plimsoll::Plimsoll::builder().in_memory().open().await?;
 //! let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
 //! let service = plimsoll_http::router(database.clone(), plimsoll_http::Access::Open);
 //! let serving = tokio::spawn(plimsoll_http::serve(listener, service));
@@ -121,7 +121,7 @@ struct Door {
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// use plimsoll_http::{Access, Api};
 ///
-/// let database = plimsoll::Plimsoll::builder().open().await?;
+/// let database = plimsoll::Plimsoll::builder().in_memory().open().await?;
 /// let api = Api::new(database.clone()).allow_origins(["http://localhost:3000".parse()?]);
 /// let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
 /// let serving = tokio::spawn(async move { api.serve(listener, None, api.router(Access::Machine)).await });
@@ -216,7 +216,7 @@ fn routes(api: Api, access: Access) -> Router {
         .route("/v1/kv/", get(data::get))
         .route("/v1/kv/{*key}", get(data::get))
         .route("/v1/scan", get(scan::scan))
-        .route("/v1/query/{name}", get(query::answer))
+        .route("/v1/query/{name}", get(query::answer).post(query::answer))
         .route("/v1/live", post(live::several))
         .route("/v1/live/{name}", get(live::one))
         .route("/v1/openapi.json", get(openapi::openapi))

@@ -31,6 +31,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::connections::StreamQuota;
 use crate::jobs::{Backlog, READ_WITHIN};
+use crate::tables::Catalog;
 use crate::{Door, feed_lags, health, shown};
 
 type Labels = Vec<(&'static str, String)>;
@@ -253,7 +254,9 @@ pub(crate) async fn metrics(State(door): State<Arc<Door>>, streams: StreamQuota)
     let mut registry = Registry::with_prefix("plimsoll");
     register_ready(&mut registry, &nodes, health::is_half_restored(&door.database).await);
     let health = door.database.health_of(answered.clone()).await;
+    let catalog = Catalog::read(&door.database).await;
     for status in &mut nodes {
+        catalog.hide_other_names(status);
         health
             .get(&status.node)
             .inspect(|health| shown::discount_idling(status, health));
@@ -268,7 +271,7 @@ pub(crate) async fn metrics(State(door): State<Arc<Door>>, streams: StreamQuota)
         &mut registry,
         &door.database.builds_of(Vec::from_iter(code.into_keys())).await,
     );
-    crate::tables::register(&mut registry, &door.database).await;
+    catalog.register(&mut registry);
     register_backlogs(&mut registry, &door.database).await;
     register_limits(&mut registry, &door, &streams);
     let text = text(registry, &nodes, &door.requests);

@@ -111,7 +111,15 @@ fn description(registry: &Registry, is_shown: impl Fn(&str) -> bool, has_table: 
                 },
             });
         }
-        description["paths"][format!("/v1/query/{name}")]["get"]["responses"]["409"] = aborted;
+        let methods = &mut description["paths"][format!("/v1/query/{name}")];
+        methods["get"]["responses"]["409"] = aborted;
+        methods["post"] = json!({
+            "operationId": format!("post-query.{name}"),
+            "summary": format!("The result of {name}, for arguments that are too long for a URL"),
+            "parameters": [mode, prefer],
+            "requestBody": { "content": { "application/json": { "schema": arguments } } },
+            "responses": methods["get"]["responses"],
+        });
     }
     description
 }

@@ -72,7 +72,7 @@ async fn upgrade(request: Request) -> StatusCode {
 impl Server {
     /// A server with 8 MiB for bodies, 40 subscriptions, and with two routes of an application.
     async fn new(connections_max: usize, timeouts: Timeouts) -> Self {
-        let database = Plimsoll::builder().query::<Show>().open().await.unwrap();
+        let database = Plimsoll::builder().in_memory().query::<Show>().open().await.unwrap();
         let mut api = Api::limited(database, connections_max, timeouts);
         api.flight = Flight::new(8 * MIB, timeouts.stalled);
         api.subscriptions = Quota::new(40);

@@ -23,6 +23,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
 use crate::jobs::Backlog;
+use crate::tables::Catalog;
 use crate::{Door, feed_lags, health, shown};
 
 /// How long a member, or a read of the catalog, may take. A first request needs a handshake, which
@@ -52,12 +53,16 @@ pub(crate) async fn cluster(State(door): State<Arc<Door>>) -> axum::Json<Json> {
 }
 
 async fn overview(database: &Plimsoll) -> Json {
-    let (reports, contents, feeds, is_half_restored) = tokio::join!(
+    let (mut reports, catalog, contents, feeds, is_half_restored) = tokio::join!(
         reports(database),
+        Catalog::read(database),
         timeout(TIMEOUT, contents(database)),
         timeout(TIMEOUT, feeds(database)),
         health::is_half_restored(database)
     );
+    for report in reports.values_mut().flatten() {
+        catalog.hide_other_names(&mut report.status);
+    }
     let answered: Vec<ReplicaStatus> = reports.values().flatten().map(|report| report.status.clone()).collect();
     let by_node = database
         .figures_of(answered.iter().map(|status| status.node).collect())

@@ -18,7 +18,7 @@ use crate::arguments::{CallError, Called, Handling};
 use crate::call::output_of;
 use crate::caller::Caller;
 use crate::flight::Need;
-use crate::parameters::{Parameters, Segment, read_mode};
+use crate::parameters::{Parameters, Segment, Text, read_mode};
 use crate::problem::Problem;
 use crate::{Door, offload};
 
@@ -44,21 +44,28 @@ pub(crate) fn show(database: &Plimsoll, name: &str, answered: &Answered<Value>) 
 /// There is no output, or JSON has no form for it.
 pub async fn query(database: &Plimsoll, mode: ReadMode, name: &str, arguments: &str) -> Result<Json, CallError> {
     let called = Called::query(database, name, arguments)?;
+    called.check_fields().await?;
     let answered = called.database.query_encoded(mode, name, called.arguments).await?;
     Ok(show(database, name, &answered)?)
 }
 
-/// `GET /v1/query/NAME`.
+/// `GET /v1/query/NAME`, or `POST` with the arguments as its body.
 pub(crate) async fn answer(
     State(door): State<Arc<Door>>,
     caller: Caller,
     Segment(name): Segment,
     Parameters(QueryParameters { args, mode }): Parameters<QueryParameters>,
     handling: Handling,
+    Text(body): Text,
 ) -> Result<Response, Problem> {
+    let arguments = match (args.as_deref(), body.as_str()) {
+        (None, "") => "{}",
+        (Some(arguments), "") | (None, arguments) => arguments,
+        (Some(_), _) => return Err(Problem::bad("give the arguments either in `args` or as the body")),
+    };
     let mode = read_mode(mode.as_deref())?;
     caller.check_function(&name)?;
-    let called = Called::query(&caller.database, &name, args.as_deref().unwrap_or("{}"))?;
+    let called = Called::query(&caller.database, &name, arguments)?;
     called.check(handling).await?;
     let answered = called.database.query_encoded(mode, &name, called.arguments).await;
     let answered = answered.map_err(|error| caller.concealed(error))?;

@@ -5,10 +5,10 @@ use std::panic::AssertUnwindSafe;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use axum::http::StatusCode;
 use plimsoll::role::{Client, InvalidName, Role};
 use plimsoll::thunk::RESERVED_PREFIX;
-use ring::digest::{SHA256, digest};
 use tokio::sync::watch;
 
 use crate::problem::Problem;

@@ -28,6 +28,8 @@ use crate::exact;
 pub struct Typed {
     key_types: BTreeMap<String, Vec<u8>>,
     variants: Variants,
+    /// The indexes of each table of the catalog.
+    indexes: BTreeMap<String, Vec<String>>,
     /// The tables of [`Number`]s, whose rows do not describe themselves.
     of_numbers: BTreeSet<String>,
 }
@@ -43,6 +45,8 @@ impl Typed {
                 typed.of_numbers.insert(name.clone());
             }
             typed.variants.extend(variants_in(&table));
+            let indexes = table.indexes.into_iter().map(|index| index.name);
+            typed.indexes.insert(name.clone(), indexes.collect());
             typed.key_types.insert(name, table.key_description);
         }
         typed
@@ -86,13 +90,22 @@ impl Typed {
         json
     }
 
-    /// Whether the catalog lists a table, or it has a row that describes itself.
-    ///
-    /// # Errors
-    ///
-    /// The table could not be read.
-    pub async fn knows(&mut self, database: &Plimsoll, table: &str) -> Result<bool, ReadError> {
-        Ok(self.key_type((database, ReadMode::Strict), table).await?.is_some())
+    /// Whether a table exists: it is registered, or has a row.
+    async fn exists(&self, (database, mode): (&Plimsoll, ReadMode), table: &str) -> Result<bool, ReadError> {
+        if self.key_types.contains_key(table) {
+            return Ok(true);
+        }
+        // The catalog was read without waiting, so it may lack a table that has just been declared.
+        let query = Query {
+            keys: vec![TABLES.key(table)],
+            ranges: vec![Scan::forward(range_of(table), 1)],
+        };
+        match database.read(mode, query).await {
+            Ok(found) => Ok(found.answer.keys[0].is_some() || !found.answer.ranges[0].is_empty()),
+            // Such a client cannot tell an empty table from none.
+            Err(ReadError::Refused(Refusal::OutOfScope { .. })) => Ok(true),
+            Err(error) => Err(error),
+        }
     }
 
     /// The type of the keys of a table or index, by its first row or else by the catalog.
@@ -160,6 +173,16 @@ impl Typed {
     ) -> Result<Result<KeyRange, String>, ReadError> {
         let name = index.unwrap_or(table);
         let enums = self.variants.get(name).cloned().unwrap_or_default();
+        if !self.exists(source, table).await? {
+            return Ok(Err(format!("there is no table {table:?}; see `plimsoll tables`")));
+        }
+        if let Some((index, known)) = index.zip(self.indexes.get(table))
+            && !known.iter().any(|known| known == index)
+        {
+            return Ok(Err(format!(
+                "table {table:?} has no index {index:?}; its indexes are {known:?}"
+            )));
+        }
         if index.is_none() && bounds == [None; 3] {
             return Ok(Ok(range_of(name)));
         }

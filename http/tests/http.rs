@@ -495,16 +495,19 @@ async fn a_token_with_a_name_is_counted_and_keeps_to_its_limits() {
 #[tokio::test(flavor = "multi_thread")]
 async fn operators_see_how_large_each_table_is_on_disk() {
     let folder = tempfile::tempdir().unwrap();
-    let database = crate::shape::builder().folder(folder.path()).open().await.unwrap();
-    let service = Service::of(database, Access::Open).await;
+    const ORDERS: plimsoll::table::Table<u8, Vec<u8>> = plimsoll::table::Table::new("orders");
+    let builder = crate::shape::builder().folder(folder.path()).table(ORDERS);
+    let service = Service::of(builder.open().await.unwrap(), Access::Open).await;
     // A flush comes within some seconds of writes.
-    let row = "/v1/kv/6f72646572730001?hex=true";
+    let raw = "/v1/kv/ann@example.org%001";
     // Blocks are compressed, so these bytes have no pattern.
     let states = std::iter::successors(Some(1_u64), |state| Some(state * 48_271 % 0x7FFF_FFFF));
     let noise: Vec<u8> = states.map(|state| state as u8).take(10_000).collect();
     let told = async {
         loop {
-            assert_eq!(service.asked("PUT", row, "", &noise).await.status, 200);
+            assert_eq!(service.asked("PUT", raw, "", &noise[..9_000]).await.status, 200);
+            let row = ORDERS.putting(1, &noise).unwrap();
+            service.database.submit(&row).await.unwrap();
             let status = service.get("/status").await.json();
             match status["nodes"][0]["tables"].as_array() {
                 Some(tables) if tables.iter().any(|one| !one["table"].is_null()) => break tables.clone(),
@@ -513,8 +516,11 @@ async fn operators_see_how_large_each_table_is_on_disk() {
         }
     };
     let tables = timeout(Duration::from_secs(60), told).await.expect("a flush comes");
-    assert_eq!(tables[0]["table"], "orders", "{tables:?}");
-    assert!(tables[0]["bytes"].as_u64().unwrap() >= 10_000, "{tables:?}");
+    let orders = tables.iter().find(|one| one["table"] == "orders").unwrap();
+    assert!(orders["bytes"].as_u64().unwrap() >= 10_000, "{tables:?}");
+    for path in ["/metrics", "/status", "/status/cluster"] {
+        assert!(!service.get(path).await.text().contains("ann@"), "{path}");
+    }
     let metrics = service.get("/metrics").await;
     let name = "plimsoll_table_bytes{node=\"n1\",table=\"orders\"}";
     assert!(metrics.text().contains(name), "{}", metrics.text());

@@ -229,10 +229,10 @@ tests:
       - expr: count_over_time(ALERTS{alertname="PlimsollBackupStale",alertstate="firing"}[30m])
         eval_time: 30m
         exp_samples: []
-  - name: BackupGap fires
+  - name: BackupGap fires for a new follower that begins with a gap
     interval: 1m
     input_series:
-      - { series: 'plimsoll_backup_gaps_total', values: 0 0 1x28 }
+      - { series: 'plimsoll_backup_gap_timestamp_seconds', values: _x10 590x19 }
     promql_expr_test:
       - expr: count(ALERTS{alertname="PlimsollBackupGap",alertstate="firing"})
         eval_time: 30m
@@ -240,7 +240,7 @@ tests:
   - name: BackupGap ignores a follower that restarts
     interval: 1m
     input_series:
-      - { series: 'plimsoll_backup_gaps_total', values: 1 1 0x28 }
+      - { series: 'plimsoll_backup_gap_timestamp_seconds', values: 0 0 _ 0x27 }
     promql_expr_test:
       - expr: count_over_time(ALERTS{alertname="PlimsollBackupGap",alertstate="firing"}[30m])
         eval_time: 30m

@@ -9,6 +9,7 @@ import random
 import re
 import shutil
 import socket
+import ssl
 import subprocess
 import time
 import urllib.error
@@ -83,6 +84,9 @@ class Kubelet:
 
     def kubectl(self, words: list[str]) -> None:
         match words:
+            case ["create", "secret", "generic", name, source] if source.startswith("--from-literal="):
+                _, key, value = source.split("=")
+                self.secrets[name] = {key: value.encode()}
             case ["create", "secret", "generic", name, source, *piped]:
                 assert piped or name not in self.secrets, f"{name} already exists"
                 path = self.folder / source.removeprefix("--from-file=")
@@ -155,6 +159,10 @@ class Kubelet:
             link.symlink_to(source)
         variables = {}
         for source in container.get("envFrom", []):
+            if secret := source.get("secretRef"):
+                assert secret["optional"]
+                variables |= {key: value.decode() for key, value in self.secrets.get(secret["name"], {}).items()}
+                continue
             assert source["configMapRef"]["name"] == self.objects["ConfigMap"]["metadata"]["name"]
             variables |= self.objects["ConfigMap"]["data"]
         for variable in container["env"]:
@@ -163,7 +171,7 @@ class Kubelet:
 
         def local(text: str) -> str:
             text = re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], text)
-            text = self.on_loopback(text).replace("0.0.0.0:7480", f"127.0.0.1:{self.http[pod]}")
+            text = self.on_loopback(text).replace("0.0.0.0:7443", f"127.0.0.1:{self.http[pod]}")
             return re.sub(r'(^|[ "])/(?=\w)', lambda found: f"{found[1]}{root}/", text)
 
         environment = {name: local(value) for name, value in variables.items()}
@@ -200,10 +208,13 @@ class Kubelet:
         return (self.folder / f"{pod}.log").read_text()
 
     def get(self, pod: str, path: str, headers: dict[str, str] | None = None) -> int | None:
-        """The status of an HTTP request, or None without an answer."""
-        request = urllib.request.Request(f"http://127.0.0.1:{self.http[pod]}{path}", headers=headers or {})
+        """The status of an HTTPS request, or None without an answer."""
+        request = urllib.request.Request(f"https://127.0.0.1:{self.http[pod]}{path}", headers=headers or {})
+        tls = ssl.create_default_context(cafile=self.folder / "credentials/client/authority.pem")
+        tls.check_hostname = False
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls))
         try:
-            with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=15) as answer:
+            with opener.open(request, timeout=15) as answer:
                 return int(answer.status)
         except urllib.error.HTTPError as error:
             error.close()
@@ -213,4 +224,6 @@ class Kubelet:
 
     def probe(self, pod: str, kind: str) -> bool:
         assert self.running[pod].poll() is None, self.log(pod)
-        return self.get(pod, self.spec["containers"][0][f"{kind}Probe"]["httpGet"]["path"]) == 200
+        probe = self.spec["containers"][0][f"{kind}Probe"]["httpGet"]
+        assert probe["scheme"] == "HTTPS"
+        return self.get(pod, probe["path"]) == 200

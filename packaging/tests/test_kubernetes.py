@@ -68,7 +68,6 @@ class Cluster(unittest.TestCase):
     def test_a_pod_with_a_lost_volume_rejoins_and_counts_in_the_majority(self) -> None:
         kubelet = self.kubelet
         kubelet.restart(PODS[2], loses_volume=True)
-        self.assertFalse((kubelet.root(PODS[2]).parent / "volumes/genesis/genesis").exists())
         self.assertFalse(kubelet.probe(PODS[2], "readiness"))
         self.succeeds(NEW_NODE)
         self.succeeds(SWAP)
@@ -77,3 +76,17 @@ class Cluster(unittest.TestCase):
         kubelet.restart(PODS[1])
         read = self.command("txn put b 2 get greeting", node=4, pod=PODS[2])
         eventually("the new node commits with one other", lambda: "hello" in kubelet.shell(read).stdout)
+
+    def test_two_lost_volumes_begin_no_cluster_although_the_founding_secret_has_stayed(self) -> None:
+        kubelet = self.kubelet
+        self.succeeds(next(line for line in CREATE.splitlines() if "--from-literal" in line))
+        kubelet.stop(PODS[2])
+        kubelet.stop(PODS[1])
+        kubelet.restart(PODS[0], loses_volume=True)
+        shutil.rmtree(kubelet.volume(PODS[1], "disk"))
+        shutil.rmtree(self.folder / "pods" / PODS[1])
+        kubelet.start(PODS[1])
+        write = self.command("put greeting again --deadline 4")
+        self.assertEqual(kubelet.shell(write).returncode, 1)
+        kubelet.start(PODS[2])
+        self.assertEqual(kubelet.shell(write).returncode, 1)

@@ -49,12 +49,23 @@ fn pin(tx: &mut Evaluation<'_>, count: u64, tags: Vec<u64>) -> Result<(), Abort>
     OPEN.put(tx, (), &(board, first + count))
 }
 
+/// Below level 7, separately compiled nodes of a new cluster may get a call before they have declared
+/// the table.
+fn unless_early(abort: Abort) -> Abort {
+    if abort.to_string().contains("the catalog does not have it") {
+        return Abort::Refused("the table is not declared yet".to_owned());
+    }
+    abort
+}
+
 #[thunk]
 fn close(tx: &mut Evaluation<'_>, is_by_index: bool) -> Result<(), Abort> {
     let (board, _) = OPEN.get(tx, ())?.unwrap_or_default();
     OPEN.put(tx, (), &(board + 1, 0))?;
     match is_by_index {
-        true => Note::TABLE.delete_later(tx, Note::BY_BOARD.prefix((board,))),
+        true => Note::TABLE
+            .delete_later(tx, Note::BY_BOARD.prefix((board,)))
+            .map_err(unless_early),
         false => Note::TABLE.delete_later(tx, Note::TABLE.prefix((board,))),
     }
 }
@@ -62,7 +73,9 @@ fn close(tx: &mut Evaluation<'_>, is_by_index: bool) -> Result<(), Abort> {
 #[thunk]
 fn survey(tx: &mut Evaluation<'_>, tag: u64) -> Result<usize, Abort> {
     let range = Note::BY_TAGS.between(..=(tag,));
-    let rows = Note::TABLE.scan_by(tx, &range, 4, Direction::Backward)?;
+    let rows = Note::TABLE
+        .scan_by(tx, &range, 4, Direction::Backward)
+        .map_err(unless_early)?;
     let keys = Note::TABLE.keys_by(tx, &range, 4, Direction::Backward)?;
     let count = Note::TABLE.count(tx, &range, 4)?;
     if count != rows.len() || rows.iter().map(|(key, _)| key).ne(&keys) {

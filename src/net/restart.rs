@@ -9,8 +9,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use aws_lc_rs::hmac;
 use quinn::{ConnectionId, ConnectionIdGenerator, EndpointConfig};
-use ring::hmac;
 
 use super::credentials::Credentials;
 use super::name::Caller;

@@ -80,7 +80,7 @@ impl Current {
 impl Tended {
     /// Returns an error, in words, if the credentials do not fit together or are not valid now.
     pub(super) fn new(credentials: &Credentials, refusals: &Arc<Refusals>) -> Result<Arc<Self>, String> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let current = Current::new(credentials, &provider)?;
         let tended = Self {
             cluster: credentials.cluster(),

@@ -1,7 +1,7 @@
 //! TLS 1.3 in both directions: what this end shows, what it believes, and counters of what it
 //! refuses.
 //!
-//! The only provider of cryptography is ring. It is named explicitly, so that another crate's
+//! The provider of cryptography is aws-lc-rs. It is named explicitly, so that another crate's
 //! default cannot change it. There are no tickets, no resumption and no early data: every
 //! connection shows its certificates anew.
 
@@ -49,7 +49,7 @@ pub(super) fn accepting(tended: &Arc<Tended>) -> Result<QuicServerConfig, String
 pub(super) fn answering(tended: &Arc<Tended>) -> rustls::ServerConfig {
     let mut config = rustls::ServerConfig::builder_with_provider(Arc::clone(&tended.provider))
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .expect("ring has what TLS 1.3 needs")
+        .expect("aws-lc-rs has what TLS 1.3 needs")
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(Shown(Arc::clone(tended))));
     // A session that goes on would not see a renewed certificate.

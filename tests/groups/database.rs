@@ -16,7 +16,11 @@ use tokio::task::JoinSet;
 use super::{ACCOUNTS, Audit, Pay, audit, by_tens, pay};
 
 fn builder(replicas: u32) -> Builder {
-    let builder = Plimsoll::builder().replicas(replicas).groups(4).place(by_tens(4));
+    let builder = Plimsoll::builder()
+        .in_memory()
+        .replicas(replicas)
+        .groups(4)
+        .place(by_tens(4));
     builder
         .thunks::<(Pay, Audit)>()
         .table(ACCOUNTS)

@@ -66,6 +66,7 @@ pub(super) async fn pop_from_a_large_queue(database: &Plimsoll) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_scan_with_a_limit_needs_only_the_rows_that_it_passes() {
     let database = Plimsoll::builder()
+        .in_memory()
         .groups(2)
         .deadline(PATIENCE)
         .thunks::<Thunks>()

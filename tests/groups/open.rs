@@ -271,6 +271,7 @@ fn ponder(tx: &mut Evaluation<'_>, account: u64) -> Result<i64, Abort> {
 #[tokio::test(flavor = "multi_thread")]
 async fn costly_thunks_of_a_group_run_in_several_threads_with_the_results_of_their_order() {
     let builder = Plimsoll::builder()
+        .in_memory()
         .replicas(1)
         .groups(2)
         .evaluation_threads(3)

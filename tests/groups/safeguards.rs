@@ -36,7 +36,11 @@ fn bill_soon(tx: &mut Evaluation<'_>, count: u32) -> Result<(), Abort> {
 }
 
 async fn embedded(folder: &Path) -> Plimsoll {
-    let builder = Plimsoll::builder().groups(2).place(by_tens(2)).deadline(PATIENCE);
+    let builder = Plimsoll::builder()
+        .in_memory()
+        .groups(2)
+        .place(by_tens(2))
+        .deadline(PATIENCE);
     builder
         .folder(folder)
         .thunks::<(Bill, BillSoon, Pay)>()
@@ -136,8 +140,13 @@ fn rebuild(cluster: &Cluster, sources: &[u32], nodes: u32) -> Result<Rebuilt, Op
 async fn a_transfer_that_the_survivor_of_a_group_has_missed_is_completed_from_its_partner() {
     let cluster = cluster("groups-survivor", 2, 3);
     let (nodes, survivor) = tokio::join!(open(&cluster, [1, 2, 3, 5, 6]), open(&cluster, [4]));
-    // The survivor is to miss transfers only. A switch under way would leave a hole in its log.
-    join_all(nodes.iter().chain(&survivor).map(build_of)).await;
+    // The survivor is to miss transfers only. A switch or a declaration under way would leave a hole
+    // in its log.
+    for node in nodes.iter().chain(&survivor) {
+        build_of(node).await;
+        node.table_ready(super::ACCOUNTS.name()).await.unwrap();
+        node.table_ready(super::discovery::QUEUE.name()).await.unwrap();
+    }
     nodes[0].submit(&pay(10, 20, 1)).await.unwrap();
     assert_eq!(balances(&survivor[0]).await, [(10, -1), (20, 1)]);
     close(survivor).await;
@@ -149,11 +158,8 @@ async fn a_transfer_that_the_survivor_of_a_group_has_missed_is_completed_from_it
     let refusal = Plimsoll::recover(&cluster.folder.join("node-1"), Registry::with_builtins(), |_| true).unwrap_err();
     assert!(refusal.to_string().contains("has all of group 2"), "{refusal}");
     let rebuilt = rebuild(&cluster, &[1, 2, 3, 4], 6).unwrap();
-    let nodes = open(&cluster, 1..=6).await;
-    for id in &rebuilt.torn {
-        println!("DBG {:?}", nodes[0].status(*id).await);
-    }
     assert_eq!((rebuilt.groups_without_majority, rebuilt.torn), (vec![2], vec![torn]));
+    let nodes = open(&cluster, 1..=6).await;
     nodes[5].submit(&pay(10, 20, 16)).await.unwrap();
     assert_eq!(balances(&nodes[0]).await, [(10, -27), (20, 19), (21, 12)]);
 }

@@ -28,7 +28,7 @@ impl Intruder {
         roots
             .add(CertificateDer::from_pem_slice(trusted.certificate().as_bytes()).expect("sound parts"))
             .expect("sound parts");
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let tls = rustls::ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])
             .expect("sound parts")

@@ -13,7 +13,7 @@ pub(crate) fn groups() -> u32 {
 }
 
 pub(crate) fn builder() -> Builder {
-    Plimsoll::builder().groups(groups())
+    Plimsoll::builder().in_memory().groups(groups())
 }
 
 /// A cluster in which each of so many members holds everything.

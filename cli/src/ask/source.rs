@@ -21,7 +21,7 @@ pub(crate) struct Source {
     /// created by `plimsoll certs client`.
     #[arg(long, value_name = "DIR", env = "PLIMSOLL_CREDENTIALS", hide_env_values = true)]
     #[arg(required_unless_present = "stopped")]
-    cluster: Option<PathBuf>,
+    pub(crate) cluster: Option<PathBuf>,
     /// A node to contact, and its address. Repeat the flag, or separate nodes with commas in the
     /// environment. If one does not answer, another is tried.
     #[arg(

@@ -89,6 +89,7 @@ impl Target {
             (Durability::Fsync, None) => Some(scratch.insert(scratch_folder()?).path().to_owned()),
         };
         let mut builder = Plimsoll::builder()
+            .in_memory()
             .replicas(settings.replicas)
             .groups(groups)
             .place(rules)

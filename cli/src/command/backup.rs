@@ -20,13 +20,15 @@ use crate::ask::access::{Access, socket};
 use crate::ask::source::Source;
 use crate::ask::{Ask, on_runtime};
 use crate::serve::log::{self, LogFilter, LogForm};
+use crate::serve::tended::while_tended;
 use crate::signals::End;
 
 const BACKUP: &str = "\
 The database stays available during a backup. The first backup in a location is full. Most later
 ones are incremental and need the earlier ones. With --follow, the database can be restored to any
 point in time until the command exits; if it is killed, at most the last 10 s are lost. Restarted
-within a few seconds, it continues without a gap. It outlasts 15 minutes of store errors.
+within a few seconds, it continues without a gap. It outlasts 15 minutes of store errors, and
+reloads its credentials when they change.
 
 Object stores are s3://BUCKET/PREFIX, gs://BUCKET/PREFIX and az://CONTAINER/PREFIX. They are
 configured by their usual environment variables, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,
@@ -128,14 +130,22 @@ fn failure(error: BackupError) -> Failure {
 
 impl BackupArguments {
     pub(crate) fn run(&self, thunks: &Registry) -> Result<Answer, Failure> {
-        // Gaps, damaged objects and ignored settings are logged.
-        log::begin(&LogFilter::warnings(), LogForm::Human)?;
         if let Some(upkeep) = &self.upkeep {
+            // `prune` logs how much it is about to delete.
+            let filter = "warn,plimsoll_backup::upkeep=info".parse().expect("it is a filter");
+            log::begin(&filter, LogForm::Human)?;
             return on_runtime(upkeep.run());
         }
+        // Gaps, damaged objects and ignored settings are logged.
+        log::begin(&LogFilter::warnings(), LogForm::Human)?;
         let archive = Archive::open(self.place.as_deref().unwrap_or_default()).map_err(failure)?;
-        self.source
-            .with(thunks, async |database| self.back_up(database, &archive).await)
+        self.source.with(thunks, async |database| {
+            let backing_up = self.back_up(database, &archive);
+            match self.source.cluster.as_ref().filter(|_| self.follow) {
+                Some(credentials) => while_tended(database, credentials, backing_up).await,
+                None => backing_up.await,
+            }
+        })
     }
 
     async fn back_up(&self, database: &Plimsoll, archive: &Archive) -> Result<Answer, Failure> {

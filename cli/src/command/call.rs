@@ -9,7 +9,7 @@ use plimsoll_http::CallError;
 use plimsoll_http::shown;
 use tokio::time::timeout;
 
-use super::{Answer, Failure};
+use super::{Answer, Failure, say};
 use crate::ask::Ask;
 use crate::ask::access::Access;
 use crate::ask::shown::json_line;
@@ -54,7 +54,15 @@ impl Ask for CallArguments {
         }
         let id = self.identity.id.unwrap_or_else(|| database.next_id());
         match plimsoll_http::call(database, id, &self.thunk, &self.arguments).await {
-            Ok(json) => Ok(Answer::new(json_line(&json["output"]), json)),
+            Ok(json) => Ok(match json["reason"].as_str() {
+                Some(why) => {
+                    say(format_args!(
+                        "the transaction has committed, but its output cannot be shown: {why}"
+                    ));
+                    Answer::new("", json)
+                }
+                None => Answer::new(json_line(&json["output"]), json),
+            }),
             Err(CallError::Submit(error)) => Ok(Answer::new("", shown::not_answered(&error)).failed(error.to_string())),
             Err(error) => Err(Failure::Usage(error.to_string())),
         }

@@ -1,6 +1,7 @@
 //! `export`: keys and values as lines of JSON, for other programs.
 
 use std::io::{self, IsTerminal};
+use std::ops::Not;
 
 use clap::Args;
 use plimsoll::key::{Key, Value};
@@ -20,6 +21,8 @@ const EXPORT: &str = "\
 Each line is an object: {\"key\": \"a\", \"value\": \"1\"}. Bytes that are not text are written as
 {\"hex\": \"00ff\"}. Lines are in key order and come from one snapshot, which is printed to standard
 error. A snapshot is kept for at least 30 s; if an export takes longer, use `plimsoll backup`.
+The first line also has \"first\": true, and the last one \"last\": true, so that `import` notices a
+file that is cut off.
 
 With --table, rows are printed with their types for other programs; `import` cannot read those.";
 
@@ -44,12 +47,17 @@ pub(crate) struct ExportArguments {
 pub(super) struct Row {
     pub(super) key: Key,
     pub(super) value: Value,
+    /// Rows mark the ends of an export, so that other programs find no line of another kind.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub(super) first: bool,
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub(super) last: bool,
 }
 
 /// Prints all rows of the range.
 pub(crate) fn run(arguments: &ExportArguments, thunks: &Registry) -> Result<(), Failure> {
-    let range = arguments.span.range(arguments.form).map_err(Failure::Usage)?;
     arguments.source.with(thunks, async |database| {
+        let range = arguments.span.range(database, arguments.form).await?;
         let failed = |error: ReadError| Failure::Failed(error.to_string());
         let snapshot = database.snapshot(ReadMode::Strict).await.map_err(failed)?;
         let mut entries = snapshot.scan(Scan::forward(range, usize::MAX));
@@ -59,14 +67,21 @@ pub(crate) fn run(arguments: &ExportArguments, thunks: &Registry) -> Result<(), 
             Some(_) => Some(Typed::of(database).await),
             None => None,
         };
-        while let Some((key, found)) = entries.next().await.map_err(failed)? {
-            let value = found.value;
+        let mut next = entries.next().await.map_err(failed)?;
+        while let Some((key, found)) = next {
+            next = entries.next().await.map_err(failed)?;
+            let row = Row {
+                key,
+                value: found.value,
+                first: rows == 0,
+                last: next.is_none(),
+            };
             if let Some(typed) = &mut typed {
-                lines.extend(json_line(&typed.row(&key, Some(&value))).bytes());
+                lines.extend(json_line(&typed.row(&row.key, Some(&row.value))).bytes());
             } else if is_terminal {
-                lines.extend(json_line(&json!(Row { key, value })).bytes());
+                lines.extend(json_line(&json!(row)).bytes());
             } else {
-                serde_json::to_writer(&mut lines, &Row { key, value }).expect("keys and values have a form in JSON");
+                serde_json::to_writer(&mut lines, &row).expect("keys and values have a form in JSON");
                 lines.push(b'\n');
             }
             rows += 1;
@@ -74,12 +89,6 @@ pub(crate) fn run(arguments: &ExportArguments, thunks: &Registry) -> Result<(), 
                 print(&lines)?;
                 lines.clear();
             }
-        }
-        if let (0, Some(typed), Some(table)) = (rows, &mut typed, &arguments.span.table)
-            && !typed.knows(database, table).await.map_err(failed)?
-        {
-            let why = format!("there is no table {table:?}; see `plimsoll tables`");
-            return Err(Failure::Failed(why));
         }
         print(&lines)?;
         say(format_args!("{rows} rows, as they were at {}", snapshot.at()));

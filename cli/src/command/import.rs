@@ -53,6 +53,9 @@ pub(crate) struct ImportArguments {
     /// The file to read; `-` is standard input.
     #[arg(value_name = "FILE", default_value = "-")]
     file: PathBuf,
+    /// Accept a part of an export: one that lacks its first or its last line.
+    #[arg(long)]
+    partial: bool,
     #[command(flatten)]
     access: Access,
 }
@@ -71,7 +74,7 @@ impl Ask for ImportArguments {
         let indexed = IndexedTables::read(database, marker.is_set).await;
         let indexed = indexed.map_err(|error| Failure::Failed(error.to_string()))?;
         let map = Arc::new(OnceLock::new());
-        let mut batches = batches(source, Arc::clone(&map));
+        let mut batches = batches(source, Arc::clone(&map), self.partial);
         let (mut under_way, mut written, mut failed) = (JoinSet::new(), 0, 0);
         let (mut is_reading, mut problem, mut protected) = (true, None, Vec::new());
         // After a problem the transactions under way are still awaited, so that the count is right.
@@ -207,15 +210,27 @@ impl Marker {
 /// waiting for input must not keep the calls from their answers. Once `map` is set, each batch has
 /// the rows of one group, since every group that owns one of them would log them all.
 #[allow(clippy::disallowed_methods, reason = "a command may have threads")]
-fn batches(source: impl Read + Send + 'static, map: Arc<OnceLock<GroupMap>>) -> Receiver<Result<Batch, String>> {
+fn batches(
+    source: impl Read + Send + 'static,
+    map: Arc<OnceLock<GroupMap>>,
+    may_be_partial: bool,
+) -> Receiver<Result<Batch, String>> {
     let (batches, coming) = channel(1);
     thread::spawn(move || {
         let mut open = BTreeMap::<GroupId, (Batch, usize)>::new();
         let mut problem = None;
+        // Several exports may have been joined, or their lines sorted.
+        let mut unended = 0_i64;
         for (number, line) in (1..).zip(Lines::new(source)) {
             match row(number, line) {
                 Ok(None) => {}
-                Ok(Some(Row { key, value })) => {
+                Ok(Some(Row {
+                    key,
+                    value,
+                    first,
+                    last,
+                })) => {
+                    unended += i64::from(first) - i64::from(last);
                     let owner = map.get().map_or(GroupId::FIRST, |map| map.owner(&key));
                     let (batch, bytes) = open.entry(owner).or_default();
                     *bytes += key.as_bytes().len() + value.as_bytes().len();
@@ -232,6 +247,12 @@ fn batches(source: impl Read + Send + 'static, map: Arc<OnceLock<GroupMap>>) -> 
         }
         for (batch, _) in open.into_values() {
             batches.blocking_send(Ok(batch)).ok()?;
+        }
+        if problem.is_none() && unended != 0 && !may_be_partial {
+            let end = if unended > 0 { "last" } else { "first" };
+            problem = Some(format!(
+                "the {end} line of the export is missing, so it is incomplete; export it again, or pass --partial"
+            ));
         }
         batches.blocking_send(Err(problem?)).ok()
     });

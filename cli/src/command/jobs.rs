@@ -44,9 +44,12 @@ pub(crate) struct JobsArguments {
     /// Take only the jobs that have failed, and actions that have failed for good or five times.
     #[arg(long, conflicts_with = "ids")]
     failed: bool,
-    /// Maximum number of jobs to list. Those that have failed come first.
-    #[arg(long, value_name = "N", default_value_t = 1_000, conflicts_with = "ids")]
-    limit: usize,
+    /// Maximum number of jobs to list. Those that have failed come first. Default: 1000
+    #[arg(long, value_name = "N", conflicts_with_all = ["ids", "name"])]
+    limit: Option<usize>,
+    /// With --name, only count the jobs that would be retried or cancelled.
+    #[arg(long, requires = "name", conflicts_with = "ids")]
+    dry_run: bool,
     #[command(flatten)]
     access: Access,
 }
@@ -83,7 +86,14 @@ impl Ask for JobsArguments {
         let Some(name) = &self.name else {
             return Ok(change.by_ids(database, &self.ids).await);
         };
-        change.by_name(database, name, self.failed).await.map_err(unread)
+        let ids = change.named(database, name, self.failed).await.map_err(unread)?;
+        if ids.is_empty() {
+            return Ok(change.none_named(name, self.failed));
+        }
+        if self.dry_run {
+            return Ok(change.would_change(ids.len()));
+        }
+        Ok(change.all_of(database, &ids).await)
     }
 }
 
@@ -103,7 +113,8 @@ impl JobsArguments {
 
     async fn list(&self, database: &Plimsoll) -> Result<Answer, ReadError> {
         let (snapshot, mut all) = (database.snapshot(ReadMode::Strict).await?, Vec::new());
-        let wanted = self.limit.saturating_add(1);
+        let limit = self.limit.unwrap_or(1_000);
+        let wanted = limit.saturating_add(1);
         let mut failures = snapshot.rows(FAILURES, Scan::forward(FAILURES.all(), wanted));
         while let Some((id, failure)) = failures.next().await? {
             let job = snapshot.row(JOBS, id).await?.unwrap_or_else(|| failure.job.clone());
@@ -124,13 +135,13 @@ impl JobsArguments {
         let (refusals, mut all): (Vec<_>, Vec<_>) = all.into_iter().partition(|job| kept.contains(&job.id));
         all.extend(actions);
         all.sort_by_key(|listed| (!listed.has_failed, listed.due));
-        let has_more = all.len() > self.limit;
-        all.truncate(self.limit);
+        let has_more = all.len() > limit;
+        all.truncate(limit);
         let mut text = String::from_iter(all.iter().map(|listed| listed.line.as_str()));
         text.extend(has_more.then_some("there are more; raise --limit\n"));
         // Readers of `jobs` rely on fields that actions lack.
         let mut json = json!({ "jobs": [], "more": has_more });
-        for listed in refusals.into_iter().take(self.limit).chain(all) {
+        for listed in refusals.into_iter().take(limit).chain(all) {
             match &mut json[listed.list] {
                 Json::Array(list) => list.push(listed.json),
                 absent => *absent = json!([listed.json]),

@@ -7,6 +7,7 @@ pub(crate) mod certs;
 pub(crate) mod code;
 pub(crate) mod compact;
 pub(crate) mod completions;
+pub(crate) mod delete;
 pub(crate) mod deploy;
 pub(crate) mod doubt;
 pub(crate) mod export;

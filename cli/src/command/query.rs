@@ -46,6 +46,7 @@ impl Ask for QueryArguments {
         match plimsoll_http::query(database, self.mode, &self.name, &self.arguments).await {
             Ok(json) => Ok(Answer::new(json_line(&json["output"]), json)),
             Err(CallError::Query(error)) => Ok(Answer::new("", shown::not_queried(&error)).failed(error.to_string())),
+            Err(CallError::Submit(refusal)) => Err(Failure::Failed(refusal.to_string())),
             Err(error) => Err(Failure::Usage(error.to_string())),
         }
     }

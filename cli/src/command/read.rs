@@ -9,7 +9,6 @@ use plimsoll::thunk::Registry;
 use plimsoll::time::Hlc;
 use plimsoll::transaction::Versioned;
 use plimsoll_core::codec::value::annex::plain_at;
-use plimsoll_core::table::range_of;
 use plimsoll_core::table::walk::Walk;
 use plimsoll_http::typed::Typed;
 use serde_json::json;
@@ -166,11 +165,19 @@ impl GetArguments {
 }
 
 impl Span {
-    pub(super) fn range(&self, form: Form) -> Result<KeyRange, String> {
-        match &self.table {
-            Some(table) => Ok(range_of(table)),
-            None => self.bounds.range(form),
-        }
+    /// Whether only one of `--from` and `--to` is given.
+    pub(super) fn has_one_end(&self) -> bool {
+        self.bounds.from.is_some() != self.bounds.to.is_some()
+    }
+
+    /// A table must exist, because a misspelt one would pass for an empty one.
+    pub(super) async fn range(&self, database: &Plimsoll, form: Form) -> Result<KeyRange, Failure> {
+        let Some(table) = &self.table else {
+            return self.bounds.range(form).map_err(Failure::Usage);
+        };
+        let mut typed = Typed::of(database).await;
+        let range = typed.range((database, ReadMode::Strict), table, None, [None; 3]).await;
+        range.map_err(not_read)?.map_err(Failure::Failed)
     }
 }
 

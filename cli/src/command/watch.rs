@@ -14,6 +14,8 @@ use super::{Failure, print, say};
 use crate::ask::access::Access;
 use crate::ask::shown::{Found, json_line};
 use crate::ask::with_database;
+use crate::serve::log::{self, LogFilter, LogForm};
+use crate::serve::tended::while_tended;
 
 const EXIT_STATUS: &str = "\
 Runs until it is interrupted or has printed --count changes.
@@ -55,14 +57,16 @@ fn place(text: &str) -> Result<Timestamp, String> {
 
 /// Watches until there is nothing more to print.
 pub(crate) fn run(arguments: &WatchArguments, thunks: &Registry, as_json: bool) -> Result<(), Failure> {
+    // Credentials that cannot be reloaded are logged.
+    log::begin(&LogFilter::warnings(), LogForm::Human)?;
     with_database(&arguments.access, thunks, async |database| {
-        arguments.follow(database, as_json).await
+        while_tended(database, &arguments.access.cluster, arguments.follow(database, as_json)).await
     })
 }
 
 impl WatchArguments {
     async fn follow(&self, database: &Plimsoll, as_json: bool) -> Result<(), Failure> {
-        let range = self.span.range(self.found.form).map_err(Failure::Usage)?;
+        let range = self.span.range(database, self.found.form).await?;
         let mut watch = database.watch(range);
         if let Some(after) = self.after {
             watch = watch.after(after);

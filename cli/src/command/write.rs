@@ -1,4 +1,4 @@
-//! `put`, `delete` and `txn`: transactions.
+//! `put` and `txn`: transactions.
 
 use std::io::{self, IsTerminal, Read};
 use std::path::{Path, PathBuf};
@@ -8,12 +8,9 @@ use plimsoll::Plimsoll;
 use plimsoll::internal::text;
 use plimsoll::limits::{EVALUATION_COST_MAX, RECORD_BYTES_MAX, VALUE_BYTES_MAX};
 use plimsoll::runtime::Committed;
-use plimsoll::thunk::{Delete, DeleteRange, Gave, Operation, Operations, Operator, Put, Written};
-use plimsoll_core::thunk::administer::Administer;
-use plimsoll_http::typed::Typed;
+use plimsoll::thunk::{Gave, Operation, Operations, Operator, Put, Written};
 use serde_json::{Map, Value, json};
 
-use super::read::Span;
 use super::{Answer, Failure, say};
 use crate::ask::Ask;
 use crate::ask::access::Access;
@@ -22,7 +19,7 @@ use crate::ask::script;
 use crate::ask::shown::{Form, Found};
 use crate::ask::submit::{Identity, submit};
 
-const EXIT_STATUS: &str = "\
+pub(super) const EXIT_STATUS: &str = "\
 Exit status:
   0  the transaction committed
   1  it did not, or its outcome is unknown; the message and `outcome` in --json say which
@@ -62,30 +59,6 @@ pub(crate) struct PutArguments {
     /// Read the value from a file, byte for byte; `-` is standard input.
     #[arg(long, value_name = "FILE", conflicts_with = "value")]
     file: Option<PathBuf>,
-    #[command(flatten)]
-    form: Form,
-    #[command(flatten)]
-    identity: Identity,
-    #[command(flatten)]
-    access: Access,
-}
-
-/// Remove one key, all keys of a range, or all rows of a table.
-#[derive(Args)]
-#[command(after_help = EXIT_STATUS)]
-pub(crate) struct DeleteArguments {
-    /// The key. Without it, --prefix, --from or --to name a range of any size. With --table, it is the
-    /// key of a row in JSON, and the index entries of the row go too.
-    #[arg(
-        required_unless_present_any = ["prefix", "from", "to", "all"],
-        conflicts_with_all = ["prefix", "from", "to", "all"]
-    )]
-    key: Option<String>,
-    /// With --table, remove all its rows and their index entries.
-    #[arg(long, requires = "table", conflicts_with_all = ["id", "prefix", "from", "to"])]
-    all: bool,
-    #[command(flatten)]
-    span: Span,
     #[command(flatten)]
     form: Form,
     #[command(flatten)]
@@ -150,47 +123,8 @@ fn read(Input { name, source }: Input) -> Result<plimsoll::key::Value, Failure> 
     }
 }
 
-impl Ask for DeleteArguments {
-    fn access(&self) -> &Access {
-        &self.access
-    }
-
-    async fn ask(&self, database: &Plimsoll) -> Result<Answer, Failure> {
-        if let Some(table) = self.span.table.as_ref().filter(|_| self.all) {
-            let cleared = database.clear_table(table).await;
-            cleared.map_err(|error| Failure::Failed(error.to_string()))?;
-            return Ok(Answer::new("all rows are removed\n", json!({ "cleared": table })));
-        }
-        let Some(key) = &self.key else {
-            let range = self.span.range(self.form).map_err(Failure::Usage)?;
-            if range.start().as_bytes().is_empty() && range.end().is_none() {
-                let why = "an empty --prefix or --from would delete every key; to do that, pass --hex --to ffff";
-                return Err(Failure::Usage(why.to_owned()));
-            }
-            let tell = |committed: &Committed<()>| (place(committed), Map::new());
-            return Ok(submit(database, self.identity, &DeleteRange { range }, tell).await);
-        };
-
-        let tell = |committed: &Committed<u64>| {
-            let was = committed.output > 0;
-            let text = if was { "removed" } else { "there was nothing" };
-            let json = Map::from_iter([("removed".to_owned(), json!(was))]);
-            (format!("{text}, {}", place(committed)), json)
-        };
-        if let Some(table) = &self.span.table {
-            let row = Typed::of(database).await.key(database, table, key).await;
-            let row = row
-                .map_err(|error| Failure::Failed(error.to_string()))?
-                .map_err(Failure::Usage)?;
-            return Ok(submit(database, self.identity, &Administer::DeleteRows(vec![row]), tell).await);
-        }
-        let keys = vec![self.form.key(key).map_err(Failure::Usage)?];
-        Ok(submit(database, self.identity, &Delete { keys }, tell).await)
-    }
-}
-
 /// Says where a transaction took effect.
-fn place<O>(committed: &Committed<O>) -> String {
+pub(super) fn place<O>(committed: &Committed<O>) -> String {
     format!("committed {} at {}\n", committed.id, committed.timestamp)
 }
 

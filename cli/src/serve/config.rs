@@ -89,9 +89,15 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "ADDRESS:PORT", env = "PLIMSOLL_HTTPS", hide_env_values = true, value_parser = socket)]
     https: Option<SocketAddr>,
     /// File of tokens for the HTTP data API, with lines such as `writer 9f86d081884c7d65`. Default:
-    /// none, and data is served only on loopback addresses
+    /// none, and no data is served
     #[arg(long, value_name = "FILE", env = "PLIMSOLL_HTTP_TOKENS", hide_env_values = true)]
     http_tokens: Option<PathBuf>,
+    /// Without --http-tokens, serve data on a loopback address to every program of this machine,
+    /// which includes a proxy and so its clients. Default: false
+    #[arg(long, value_name = "BOOL", env = "PLIMSOLL_HTTP_OPEN", hide_env_values = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(value_parser = clap::builder::BoolishValueParser::new())]
+    http_open: Option<bool>,
     /// Origins whose web pages may read and write over HTTP, separated by commas, such as
     /// `https://shop.example.org`. Default: none
     #[arg(
@@ -133,6 +139,7 @@ struct File {
     http: Option<SocketAddr>,
     https: Option<SocketAddr>,
     http_tokens: Option<PathBuf>,
+    http_open: Option<bool>,
     http_origins: Option<Vec<Parsed<Origin>>>,
     log: Option<LogForm>,
     log_level: Option<Parsed<LogFilter>>,
@@ -209,6 +216,7 @@ pub(crate) struct Settings {
     http: Option<SocketAddr>,
     https: Option<SocketAddr>,
     http_tokens: Option<PathBuf>,
+    http_open: bool,
     http_origins: Vec<Origin>,
     log: LogForm,
     log_level: LogFilter,
@@ -294,6 +302,7 @@ impl Settings {
             http: flags.http.or(file.http),
             https: flags.https.or(file.https),
             http_tokens: flags.http_tokens.or(file.http_tokens),
+            http_open: flags.http_open.or(file.http_open).unwrap_or(false),
             http_origins: flags
                 .http_origins
                 .or(file.http_origins.map(origins))
@@ -361,6 +370,7 @@ impl Settings {
             "http" => self.http.map(|address| string(address.to_string())),
             "https" => self.https.map(|address| string(address.to_string())),
             "http_tokens" => path(&self.http_tokens),
+            "http_open" => self.http_open.then(|| "true".to_owned()),
             "http_origins" => {
                 let origins: Vec<_> = self.http_origins.iter().map(|it| string(it.to_string())).collect();
                 (!origins.is_empty()).then(|| format!("[{}]", origins.join(", ")))
@@ -407,7 +417,7 @@ impl Settings {
         let ends = [(self.http, false), (self.https, true)].into_iter();
         let ends = ends.filter_map(|(address, is_tls)| Some((address?, is_tls)));
         let end = |(address, is_tls): (SocketAddr, bool)| {
-            let without = if address.ip().is_loopback() {
+            let without = if self.http_open && address.ip().is_loopback() {
                 Access::Machine
             } else {
                 Access::Closed
@@ -522,7 +532,7 @@ mod tests {
     fn what_is_printed_is_a_file_that_says_the_same() {
         let text = "folder = '/var/lib/\"p\"'\ncredentials = '/etc/p'\nlisten = '[::1]:7401'\nadvertise = 'db1:7401'\n\
                     peers = { 2 = 'db2:7400', 3 = '10.0.0.3:7400' }\nmembers = [1, 2, 3]\nprofile = 'wan'\ntick = '2ms'\nidle_tick = '50ms'\n\
-                    suspect_after = '1500ms'\nclock_offset_max = '1s'\ndeadline_ms = 5\nmemory = '1536MiB'\ncache_mb = 64\nevaluation_threads = 3\nhttp = '127.0.0.1:7480'\nhttps = '127.0.0.1:7443'\nhttp_tokens = '/etc/t'\nhttp_origins = ['https://a.example', 'http://[::1]:3000']\nlog = 'json'\nlog_level = 'off'\n";
+                    suspect_after = '1500ms'\nclock_offset_max = '1s'\ndeadline_ms = 5\nmemory = '1536MiB'\ncache_mb = 64\nevaluation_threads = 3\nhttp = '127.0.0.1:7480'\nhttps = '127.0.0.1:7443'\nhttp_tokens = '/etc/t'\nhttp_open = true\nhttp_origins = ['https://a.example', 'http://[::1]:3000']\nlog = 'json'\nlog_level = 'off'\n";
         let printed = settings(text, Flags::default()).unwrap().file();
         let again = settings(&printed, Flags::default()).unwrap();
         assert_eq!(again.file(), printed);
@@ -584,12 +594,13 @@ mod tests {
     }
 
     #[test]
-    fn data_over_http_takes_tokens_unless_only_this_machine_reaches_the_address() {
+    fn data_over_http_takes_tokens_unless_it_is_opened_on_a_loopback_address() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("tokens");
         fs::write(&path, "writer 0123456789abcdef").unwrap();
-        let access = |http: &str, tokens: Option<&Path>| {
+        let access = |http: &str, tokens: Option<&Path>, http_open| {
             let flags = Flags {
+                http_open,
                 http: Some(http.parse().unwrap()),
                 http_tokens: tokens.map(Path::to_owned),
                 ..Flags::default()
@@ -598,10 +609,11 @@ mod tests {
             let mut ends = settings.http(settings.tokens().unwrap().as_ref());
             ends.pop().expect("it was given").access
         };
-        assert!(matches!(access("127.0.0.1:0", None), Access::Machine));
-        assert!(matches!(access("10.0.0.1:80", None), Access::Closed));
+        assert!(matches!(access("127.0.0.1:0", None, None), Access::Closed));
+        assert!(matches!(access("127.0.0.1:0", None, Some(true)), Access::Machine));
+        assert!(matches!(access("10.0.0.1:80", None, Some(true)), Access::Closed));
         for http in ["127.0.0.1:0", "10.0.0.1:80"] {
-            assert!(matches!(access(http, Some(&path)), Access::Tokens(_)));
+            assert!(matches!(access(http, Some(&path), Some(true)), Access::Tokens(_)));
         }
         fs::write(&path, "\nadmin").unwrap();
         let flags = Flags {

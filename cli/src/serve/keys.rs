@@ -1,7 +1,7 @@
 //! The keys of a configuration file, as `--print-config` describes them.
 
 /// The name, the default and the description of each key.
-pub(super) const KEYS: [(&str, &str, &str); 21] = [
+pub(super) const KEYS: [(&str, &str, &str); 22] = [
     (
         "folder",
         "none, required",
@@ -93,7 +93,13 @@ pub(super) const KEYS: [(&str, &str, &str); 21] = [
         "http_tokens",
         "none",
         "The file of tokens for the HTTP data API: on each line a role, a token, and optionally a name and a scope. \
-         SIGHUP reloads it. Without it, data is served only on loopback addresses.",
+         SIGHUP reloads it. Without it, no data is served over HTTP.",
+    ),
+    (
+        "http_open",
+        "false",
+        "Whether a node without tokens serves data on a loopback address, to every program of this machine. That \
+         includes a proxy, and so its clients.",
     ),
     (
         "http_origins",

@@ -6,7 +6,7 @@ mod keys;
 pub(crate) mod log;
 mod reload;
 mod size;
-mod tended;
+pub(crate) mod tended;
 mod tokens;
 
 use plimsoll::Plimsoll;

@@ -1,4 +1,5 @@
-//! The credentials of a running node. They are read again when their files change, or at a signal.
+//! The credentials of a node, or of a command that runs as long as one. They are read again when
+//! their files change, or at a signal.
 
 use std::fs;
 use std::path::Path;
@@ -10,13 +11,27 @@ use tokio::time::sleep;
 
 use super::reload::{check_not_spent, without_blocking};
 use crate::ask::access::credentials;
+use crate::command::Failure;
 use crate::command::certs::{AUTHORITY, CERTIFICATE, KEY};
-use crate::signals::Hangup;
+use crate::signals::{Hangup, hangup};
 
 /// How often the files are checked. They have only a few kilobytes.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 const FILES: [&str; 4] = [CERTIFICATE, KEY, AUTHORITY, REVOKED];
+
+/// Runs `work`, and meanwhile keeps the credentials of `database` as they are in `folder`.
+pub(crate) async fn while_tended<T>(
+    database: &Plimsoll,
+    folder: &Path,
+    work: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    let mut hangup = hangup()?;
+    tokio::select! {
+        done = work => done,
+        () = tend(database, folder, &mut hangup) => unreachable!("it goes on for ever"),
+    }
+}
 
 /// Reads the credentials in `folder` again after each change and each signal, for ever. Unusable
 /// credentials change nothing.

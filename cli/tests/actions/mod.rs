@@ -57,8 +57,6 @@ async fn actions_are_listed_counted_restored_retried_and_cancelled() {
     let warns = |line: &str| line.contains("scheduled but not registered") && line.contains("forgotten");
     until("the log names the job", async || restored.log(1).lines().any(warns)).await;
 
-    // Another test may have done so.
-    drop(rustls::crypto::ring::default_provider().install_default());
     let url = format!("{}/metrics", crate::http::http(&restored, 1));
     let shows = async |waiting: f64, failed: f64| {
         let text = reqwest::get(&url).await.unwrap().text().await.unwrap();

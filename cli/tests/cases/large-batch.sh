@@ -4,7 +4,7 @@
 source "$(dirname "$0")/common.sh"
 printf '[[place]]\nprefix = "up"\ngroup = 2\n' >rules.toml
 [ "$1" = 1 ] || { rm -r data && "$P" init --nodes 3 --groups "$1" --place rules.toml --out data >/dev/null; } || exit 2
-boot() { for n in 1 2 3; do PEERS="$PEERS --memory 128MiB --http 127.0.0.1:$((PORT+10+n))" serve $n prlimit --data=$((400 << 20)) --core=0; done; }
+boot() { for n in 1 2 3; do PEERS="$PEERS --memory 128MiB --http-open --http 127.0.0.1:$((PORT+10+n))" serve $n prlimit --data=$((400 << 20)) --core=0; done; }
 all_commit() {
   local n end=$((SECONDS+180))
   for n in 1 2 3; do

@@ -5,7 +5,7 @@ CASES=$(dirname "$(realpath "$0")"); source "$CASES/common.sh"
 gcc -shared -fPIC -O2 -o clock.so "$CASES/clock.c" -ldl
 echo 0 > offset
 for n in 1 2 3; do
-  serve $n LD_PRELOAD="$W/clock.so" CLOCK_OFFSET_FILE="$W/offset" PLIMSOLL_HTTP=127.0.0.1:$((PORT+10+n))
+  serve $n LD_PRELOAD="$W/clock.so" CLOCK_OFFSET_FILE="$W/offset" PLIMSOLL_HTTP_OPEN=true PLIMSOLL_HTTP=127.0.0.1:$((PORT+10+n))
 done
 call put before 1 --deadline 25 || exit 1
 # A node that is still starting would take the later time from its own clock.

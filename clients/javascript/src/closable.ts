@@ -2,7 +2,7 @@
  * Makes a generator that `return()`, `throw()` and a signal end at once. A plain one would first
  * finish the `next()` that is waiting, which may take for ever.
  *
- * @param generate Must return soon after its own signal aborts.
+ * @param generate Is called at once. Its generator must return soon after its own signal aborts.
  */
 export function closable<T>(
   outer: AbortSignal | undefined,
@@ -12,11 +12,13 @@ export function closable<T>(
   const abort = () => {
     control.abort();
   };
+  if (outer?.aborted) abort();
+  outer?.addEventListener("abort", abort, { signal: control.signal });
+  const items = generate(control.signal);
   const generator = (async function* () {
-    if (outer?.aborted) return;
-    outer?.addEventListener("abort", abort);
+    if (control.signal.aborted) return;
     try {
-      yield* generate(control.signal);
+      yield* items;
     } finally {
       outer?.removeEventListener("abort", abort);
     }

@@ -37,7 +37,7 @@ export class EventReader {
 
   /** Yields the events until the connection ends, breaks or falls silent, or the signal aborts. */
   async *events(signal: AbortSignal): AsyncGenerator<ServerEvent, void> {
-    signal.addEventListener("abort", this.#close);
+    signal.addEventListener("abort", this.close);
     try {
       do {
         for (const event of this.#events.splice(0)) {
@@ -46,17 +46,17 @@ export class EventReader {
         }
       } while (!signal.aborted && (await this.#fill()));
     } finally {
-      signal.removeEventListener("abort", this.#close);
-      this.#close();
+      signal.removeEventListener("abort", this.close);
+      this.close();
     }
   }
 
-  readonly #close = () => void this.#reader?.cancel().catch(() => undefined);
+  readonly close = () => void this.#reader?.cancel().catch(() => undefined);
 
   /** Reads until there is an event. Returns false if none will come. */
   async #fill(): Promise<boolean> {
     while (this.#events.length === 0) {
-      const timer = setTimeout(this.#close, SILENCE_MAX_MS);
+      const timer = setTimeout(this.close, SILENCE_MAX_MS);
       const chunk = await this.#reader?.read().catch(() => undefined);
       clearTimeout(timer);
       if (!chunk || chunk.done) return false;

@@ -21,6 +21,8 @@ import { Subscriptions } from "./subscriptions.js";
 
 /** How many ids with an unknown outcome a client remembers. */
 const DOUBTS_MAX = 10_000;
+/** A query with a longer URL is posted, since gateways refuse one of 8 KB. */
+const URL_LENGTH_MAX = 4000;
 
 /** A key or value in a result: text, or the digits of bytes that are not UTF-8. */
 export type Bytes = string | { hex: string };
@@ -61,8 +63,6 @@ export interface Options {
   token?: string | undefined;
   /** How long a call keeps trying, 10 seconds by default. */
   deadlineMs?: number | undefined;
-  /** Whether a call is refused if the program does not know one of its fields. */
-  strict?: boolean | undefined;
 }
 
 export interface StreamOptions {
@@ -165,6 +165,8 @@ export function toBytes(data: Data): Uint8Array {
     }
     return Uint8Array.from(data.hex.match(/../g) ?? [], (pair) => parseInt(pair, 16));
   }
+  // The encoder would make an empty key of `undefined`, and one text of all objects.
+  if (typeof data !== "string") throw new TypeError("a key or value must be a string, a Uint8Array or { hex }");
   // The encoder would substitute U+FFFD, and so give different keys the same bytes.
   if (/\p{Surrogate}/u.test(data)) throw new TypeError("the text has an unpaired surrogate");
   return new TextEncoder().encode(data);
@@ -179,8 +181,12 @@ function keyPath(key: Uint8Array): string {
   return `/v1/kv/${hex(key)}?hex=true`;
 }
 
-function queryPath(name: string, args: unknown): string {
-  return `/v1/query/${encodeURIComponent(name)}?args=${encodeURIComponent(stringify(args) ?? "{}")}`;
+function queryRequest(name: string, args: unknown, mode: string): [string, RequestInit] {
+  const path = `/v1/query/${encodeURIComponent(name)}?mode=${encodeURIComponent(mode)}`;
+  const body = stringify(args) ?? "{}";
+  const whole = `${path}&args=${encodeURIComponent(body)}`;
+  if (whole.length <= URL_LENGTH_MAX) return [whole, { method: "GET" }];
+  return [path, { method: "POST", body, headers: { "Content-Type": "application/json" } }];
 }
 
 function rowsQuery(prefix: unknown, { table, index, from, to, reverse, mode }: Rows): Record<string, string> {
@@ -213,6 +219,14 @@ function unknown(id: string, cause: Failed): Unknown {
 
 /** The client's own id had a wrong time, and no attempt under it can commit. */
 class Misdated extends Failed {}
+
+type Attempt<T> = (node: string, signal: AbortSignal) => Promise<T>;
+
+/** A connection of a watch. */
+interface Watching {
+  node: string;
+  reader: EventReader;
+}
 
 interface Committed {
   timestamp: string;
@@ -264,6 +278,8 @@ export class Plimsoll<Api = unknown> {
   readonly #doubts = new Set<string>();
   readonly #clock = new Clock();
   #asksForIds = false;
+  /** The first connections of new watches, for which other requests wait. */
+  readonly #starting = new Set<Promise<unknown>>();
   readonly #subscriptions = new Subscriptions({
     fetch: (url, init) => this.#request(url, init),
     race: (attempt, closed) => this.#race(attempt, closed),
@@ -275,7 +291,7 @@ export class Plimsoll<Api = unknown> {
   });
 
   /** @param nodes Addresses like `http://127.0.0.1:7480`. */
-  constructor(nodes: readonly string[], { token, deadlineMs = 10_000, strict }: Options = {}) {
+  constructor(nodes: readonly string[], { token, deadlineMs = 10_000 }: Options = {}) {
     if (typeof nodes === "string" || nodes.length === 0) {
       throw new TypeError('give an array of at least one node, like ["http://127.0.0.1:7480"]');
     }
@@ -284,7 +300,6 @@ export class Plimsoll<Api = unknown> {
     }
     this.nodes = [...nodes].map((node: string | URL) => baseOf(String(node)));
     this.headers = token ? { Authorization: "Bearer " + token.trim() } : {};
-    if (strict) this.headers.Prefer = "handling=strict";
     this.deadlineMs = deadlineMs;
   }
 
@@ -319,7 +334,7 @@ export class Plimsoll<Api = unknown> {
   async put(key: Data, value: Data, id?: string): Promise<string> {
     const bytes = toBytes(key);
     // A copy, so that every attempt sends the same even if the caller reuses its buffer.
-    const body = isHex(value) || value instanceof Uint8Array ? new Uint8Array(toBytes(value)) : value;
+    const body = new Uint8Array(toBytes(value));
     if (bytes.length > 0) return (await this.#submit("PUT", keyPath(bytes), body, id)).timestamp;
     // The empty key has no path.
     const operations = [{ put: { key: bytes, value: body } }];
@@ -374,14 +389,17 @@ export class Plimsoll<Api = unknown> {
 
   /**
    * Yields batches of changes to keys with a prefix, each with its cursor `place`, without end.
-   * It starts behind `after`, a cursor or a timestamp, or else when the iteration starts.
+   * It starts behind `after`, a cursor or a timestamp, or else at once: before any later request of
+   * this client is sent.
    */
   watch(
     prefix: Data = "",
     after?: string,
     { signal }: StreamOptions = {},
   ): AsyncGenerator<{ changes: Change[]; place: string }, void> {
-    return closable(signal, (closed) => this.#changes(prefix, after, closed));
+    const query = new URLSearchParams({ hex: "true", prefix: hex(toBytes(prefix)) });
+    if (after) query.set("after", after);
+    return closable(signal, (closed) => this.#changes(query, after ? undefined : this.#startWatch(query, closed), closed));
   }
 
   /**
@@ -418,9 +436,9 @@ export class Plimsoll<Api = unknown> {
   query<Name extends NameIn<Api, "queries">>(name: Bare<Api, Name>): Promise<TypeIn<Api, "queries", Name, "output">>;
   query<Output = unknown>(name: Untyped<Api, string>, args?: unknown, mode?: string): Promise<Output>;
   async query<Output = unknown>(name: string, args?: unknown, mode = "strict"): Promise<Output> {
-    const path = `${queryPath(name, args)}&mode=${encodeURIComponent(mode)}`;
+    const [path, request] = queryRequest(name, args, mode);
     try {
-      return ((await this.#fetch("GET", path, "output")) as { output: Output }).output;
+      return ((await this.#fetch(path, "output", request)) as { output: Output }).output;
     } catch (error) {
       const isAborted = error instanceof Failed && error.answer.outcome === "aborted";
       throw isAborted ? new Aborted(error.status, error.answer) : error;
@@ -479,14 +497,14 @@ export class Plimsoll<Api = unknown> {
 
   /** Returns what one node knows of a transaction. After `none`, it may still take effect. */
   async status(id: string): Promise<Outcome> {
-    return (await this.#fetch("GET", "/v1/transactions/" + encodeURIComponent(id), "outcome")) as Outcome;
+    return (await this.#fetch("/v1/transactions/" + encodeURIComponent(id), "outcome")) as Outcome;
   }
 
   /** Returns a transaction's outcome. One that has none yet is cancelled for good. */
   async resolve(id: string): Promise<Outcome> {
     try {
       const path = `/v1/transactions/${encodeURIComponent(id)}/resolve`;
-      return (await this.#fetch("POST", path, "outcome")) as Outcome;
+      return (await this.#fetch(path, "outcome", { method: "POST" })) as Outcome;
     } catch (error) {
       // Status 400 means that it is not an id.
       throw error instanceof Failed && error.status !== 400 ? unknown(id, error) : error;
@@ -525,7 +543,12 @@ export class Plimsoll<Api = unknown> {
     return new Failed(null, { reason: `no node answers within ${String(this.deadlineMs)} ms${why}` });
   }
 
-  #race<T>(attempt: (node: string, signal: AbortSignal) => Promise<T>, closed?: AbortSignal, hedgeMinMs = 0): Promise<T> {
+  async #race<T>(attempt: Attempt<T>, closed?: AbortSignal, hedgeMinMs = 0): Promise<T> {
+    if (this.#starting.size > 0) await Promise.all(this.#starting);
+    return this.#raceAtOnce(attempt, closed, hedgeMinMs);
+  }
+
+  #raceAtOnce<T>(attempt: Attempt<T>, closed?: AbortSignal, hedgeMinMs = 0): Promise<T> {
     const { nodes, deadlineMs } = this;
     return this.#racer.run({ nodes, deadlineMs, attempt, isFinal, timedOut: (last) => this.#failure(last), closed, hedgeMinMs });
   }
@@ -534,32 +557,48 @@ export class Plimsoll<Api = unknown> {
     this.nodes.sort((a, b) => Number(a === node) - Number(b === node));
   }
 
-  #fetch(method: string, path: string, field: string): Promise<unknown> {
+  #fetch(path: string, field: string, request: RequestInit = {}): Promise<unknown> {
     return this.#race(async (node, signal) =>
-      expectJson(await this.#request(node + path, { method, signal }), field),
+      expectJson(await this.#request(node + path, { ...request, signal }), field),
     );
   }
 
   async #page(query: Record<string, string>): Promise<Page> {
     const parameters = new URLSearchParams({ hex: "true", limit: "1000", ...query });
-    return (await this.#fetch("GET", `/v1/scan?${parameters.toString()}`, "entries")) as Page;
+    return (await this.#fetch(`/v1/scan?${parameters.toString()}`, "entries")) as Page;
+  }
+
+  async #openWatch(query: URLSearchParams, node: string, signal: AbortSignal): Promise<Watching> {
+    const response = await this.#request(`${node}/v1/watch?${query.toString()}`, { signal });
+    if (!response.ok) throw await failureOf(response);
+    return { node, reader: await EventReader.open(response) };
+  }
+
+  /** Connects at once, because a watch without a cursor begins when a node gets its request. */
+  #startWatch(query: URLSearchParams, closed: AbortSignal): Promise<Watching> {
+    const start = this.#raceAtOnce((node, signal) => this.#openWatch(query, node, signal), closed);
+    const ended = start
+      .then(({ reader }) => {
+        // It may never be iterated.
+        if (closed.aborted) reader.close();
+        else closed.addEventListener("abort", reader.close);
+      })
+      // The iteration reports it.
+      .catch(() => undefined)
+      .finally(() => this.#starting.delete(ended));
+    this.#starting.add(ended);
+    return start;
   }
 
   /** Yields the changes from one node after the other. Only its first connection has a deadline. */
   async *#changes(
-    prefix: Data,
-    after: string | undefined,
+    query: URLSearchParams,
+    start: Promise<Watching> | undefined,
     closed: AbortSignal,
   ): AsyncGenerator<{ changes: Change[]; place: string }, void> {
-    const query = new URLSearchParams({ hex: "true", prefix: hex(toBytes(prefix)) });
-    if (after) query.set("after", after);
-    const connect = async (node: string, signal: AbortSignal) => {
-      const response = await this.#request(`${node}/v1/watch?${query.toString()}`, { signal });
-      if (!response.ok) throw await failureOf(response);
-      return { node, reader: await EventReader.open(response) };
-    };
+    const connect = () => this.#race((node, signal) => this.#openWatch(query, node, signal), closed);
     for (let hasBegun = false; !closed.aborted; hasBegun = true) {
-      const opened = await this.#race(connect, closed).catch((error: unknown) => {
+      const opened = await (hasBegun || !start ? connect() : start).catch((error: unknown) => {
         if (!closed.aborted && (!hasBegun || isFinal(error))) throw error;
       });
       if (!opened) continue;

@@ -49,6 +49,13 @@ impl TableSizes {
         }
     }
 
+    /// Counts the rows of every other name as rows of no table.
+    pub fn keep_names(&mut self, is_kept: impl Fn(&str) -> bool) {
+        for (table, bytes) in std::mem::take(&mut self.0) {
+            self.add(Some(table.as_str()).filter(|table| is_kept(table)), bytes);
+        }
+    }
+
     /// The bytes of all tables.
     pub fn total(&self) -> u64 {
         self.0.values().sum()

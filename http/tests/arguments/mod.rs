@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::Service;
 use super::loopback::{Cluster, PATIENCE};
 
-const STRICT: &str = "Prefer: wait=5, Handling=\"strict\"; x=1\r\n";
+const LENIENT: &str = "Prefer: wait=5, Handling=\"lenient\"; x=1\r\n";
 
 /// A program that has these further fields at every depth of its arguments.
 macro_rules! program {
@@ -151,17 +151,20 @@ fn with_field(name: &str, value: &Value) -> [(Value, String); 4] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unknown_fields_are_ignored_unless_handling_is_strict() {
+async fn unknown_fields_are_refused_unless_handling_is_lenient() {
     let database = crate::shape::builder().registry(registry(false)).open().await.unwrap();
     let service = Service::of(database, Access::Open).await;
     for (arguments, path) in with_field("typo", &json!(false)) {
-        expect_of_each_route(&service, STRICT, &arguments, (400, &path)).await;
+        expect_of_each_route(&service, "", &arguments, (400, &path)).await;
     }
+    let (id, typo) = (Plimsoll::new_id(), r#"{"typo": 1}"#);
+    let refusal = plimsoll_http::call(&service.database, id, "post", typo).await;
+    assert!(refusal.unwrap_err().to_string().contains("`typo`"));
     assert_eq!(service.database.get("posted").await.unwrap(), None);
     for (headers, value) in [
-        ("", json!(1)),
+        (LENIENT, json!(1)),
         ("Prefer: handling=lenient\r\n", json!([])),
-        (STRICT, Value::Null),
+        ("", Value::Null),
     ] {
         for (arguments, _) in with_field("typo", &value) {
             expect_of_each_route(&service, headers, &arguments, (200, "")).await;
@@ -202,8 +205,8 @@ async fn an_old_program_drops_no_field_of_the_active_build(groups: u32) {
     let last = Service::of(open(3, false).await, Access::Open).await;
     until_active(&last.database, true).await;
     let private = json!({ "private": true });
-    expect(&last, ("GET", &query("query", &private), ""), "", (200, "")).await;
-    let mut live = BufReader::new(last.sent("GET", &query("live", &private), "", b"").await).lines();
+    expect(&last, ("GET", &query("query", &private), LENIENT), "", (200, "")).await;
+    let mut live = BufReader::new(last.sent("GET", &query("live", &private), LENIENT, b"").await).lines();
     while !live.next_line().await.unwrap().unwrap().starts_with("data:") {}
 
     second.shutdown().await;
@@ -228,7 +231,7 @@ async fn an_old_program_drops_no_field_of_the_active_build(groups: u32) {
             .chain([("private".to_owned(), 1)]),
     );
     for service in [&last, &gateway] {
-        for (name, headers, status) in [("private", "", 503), ("private", STRICT, 503), ("typo", STRICT, 400)] {
+        for (name, headers, status) in [("private", "", 503), ("private", LENIENT, 503), ("typo", "", 400)] {
             for (arguments, path) in with_field(name, &json!(true)) {
                 expect_of_each_route(service, headers, &arguments, (status, &path)).await;
             }
@@ -245,7 +248,7 @@ async fn an_old_program_drops_no_field_of_the_active_build(groups: u32) {
         .await;
         expect(
             service,
-            ("POST", "/v1/call/share@1", ""),
+            ("POST", "/v1/call/share@1", LENIENT),
             &private.to_string(),
             (200, ""),
         )
@@ -254,7 +257,7 @@ async fn an_old_program_drops_no_field_of_the_active_build(groups: u32) {
     assert_eq!(last.database.get("posted").await.unwrap(), None);
     for (arguments, _) in [with_field("typo", &json!(true)), with_field("private", &Value::Null)].concat() {
         for service in [&last, &gateway] {
-            expect_of_each_route(service, "", &arguments, (200, "")).await;
+            expect_of_each_route(service, LENIENT, &arguments, (200, "")).await;
         }
     }
 }

@@ -76,7 +76,7 @@ fn reread(db: &mut Evaluation<'_>, times: u32) -> Result<(), Abort> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_call_counts_once_however_often_it_runs() {
-    let builder = Plimsoll::builder().replicas(1).evaluation_threads(4);
+    let builder = Plimsoll::builder().in_memory().replicas(1).evaluation_threads(4);
     let database = builder.thunk::<Linger>().query::<Reread>().open().await.unwrap();
     join_all((0..30).map(async |number| database.submit(&linger(number)).await.unwrap())).await;
     let entries = vec![("large".into(), Value::new(vec![0; 500_000]))];

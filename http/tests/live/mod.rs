@@ -128,7 +128,7 @@ async fn each_subscription_of_a_list_has_its_own_results_aborts_and_end() {
         { "query": "app.show", "arguments": { "key": "a", "colour": "red" } },
         "app.show",
     ]);
-    let mut events = Events::of_list(&service, "Prefer: handling=strict\r\n", list).await;
+    let mut events = Events::of_list(&service, "", list).await;
     let first = events.several(6).await;
     assert_eq!(
         (&first[0]["output"], &first[1]["reason"]),

@@ -1,6 +1,8 @@
 //! Exact numbers, and requests that must not reach beyond what they name. The suite of the clients
 //! covers typed scans and live queries.
 
+use std::collections::BTreeMap;
+
 use plimsoll::prelude::*;
 use plimsoll_http::Access;
 use serde_json::json;
@@ -54,4 +56,25 @@ async fn no_cursor_leaves_the_range_and_no_part_replaces_a_value() {
         );
         assert_eq!(json!(found), json!([["b", "whole"]]), "{cursor}");
     }
+}
+
+type Profiles = Vec<BTreeMap<String, String>>;
+
+#[query(name = "repeat")]
+fn repeat(_: &mut Evaluation<'_>, profiles: Profiles) -> Result<Profiles, Abort> {
+    Ok(profiles)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_posted_query_returns_every_key_of_a_map_as_text() {
+    let database = crate::shape::builder().query::<Repeat>().open().await.unwrap();
+    let service = Service::of(database, Access::Open).await;
+    let profiles = r#"[{"city":"Oslo"},{"$serde_json::private::RawValue":"[1]"}]"#;
+    let body = format!(r#"{{"profiles":{profiles}}}"#);
+    let answer = service.asked("POST", "/v1/query/repeat", "", body.as_bytes()).await;
+    assert!(answer.text().contains(profiles), "{}", answer.text());
+    let twice = service
+        .asked("POST", "/v1/query/repeat?args=1", "", body.as_bytes())
+        .await;
+    assert_eq!(twice.status, 400);
 }

@@ -107,7 +107,10 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
         groups,
         scale,
     } = options;
-    let builder = Plimsoll::builder().replicas(3).deadline(Duration::from_secs(60));
+    let builder = Plimsoll::builder()
+        .in_memory()
+        .replicas(3)
+        .deadline(Duration::from_secs(60));
     let database = drive::with_thunks(builder.groups(groups).place(by_warehouse()))
         .open()
         .await?;

@@ -28,7 +28,7 @@ impl Plimsoll {
     /// # use plimsoll::thunk::Put;
     /// # #[tokio::main]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let database = Plimsoll::builder().open().await?;
+    /// # let database = Plimsoll::builder().in_memory().open().await?;
     /// let mut shop: Client = "shop".parse()?;
     /// shop.scope.keys.push("orders/".into());
     /// let of_shop = database.limited_to(shop);

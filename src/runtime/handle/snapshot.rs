@@ -85,7 +85,7 @@ impl Snapshot {
     /// # use plimsoll::prelude::*;
     /// # #[tokio::main]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let database = Plimsoll::builder().open().await?;
+    /// # let database = Plimsoll::builder().in_memory().open().await?;
     /// const ORDERS: Table<u64, i64> = Table::new("orders");
     ///
     /// let snapshot = database.snapshot(ReadMode::Strict).await?.leased().await?;

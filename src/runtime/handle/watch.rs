@@ -20,7 +20,7 @@ use crate::runtime::mail::calls::{Calls, NotTaken};
 use plimsoll_core::key::{Key, KeyRange};
 use plimsoll_core::limits::{CHANGES_MAX, VERSION_RETENTION};
 use plimsoll_engine::client::failover::{PAUSE, is_passing, keep};
-use plimsoll_engine::engine::{Answer, Call};
+use plimsoll_engine::engine::{Answer, Call, LocalReader};
 use plimsoll_engine::executor::{Changes, ChangesQuery, KeyChange, Place, SnapshotError};
 use plimsoll_protocol::{Query, ReadMode, Refusal, Reply, Scan};
 
@@ -39,6 +39,10 @@ const ANNOUNCED_WITHIN: Duration = Duration::from_millis(20);
 /// The least time between two questions, when the answer to the first had no changes.
 const QUESTION_EVERY: Duration = Duration::from_millis(50);
 
+/// By how much the timestamp of a strict read may be ahead of those that other nodes issue at the
+/// same moment: twice the default bound on a clock's offset.
+const CLOCKS_APART: Duration = Duration::from_secs(1);
+
 /// A watch on a range of keys. It never ends, and goes on at another replica when one fails.
 ///
 /// Each change comes at least once: exactly once from one watch, and again from a watch that begins
@@ -56,7 +60,7 @@ const QUESTION_EVERY: Duration = Duration::from_millis(50);
 /// # use plimsoll::time::Timestamp;
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let database = Plimsoll::builder().replicas(3).open().await?;
+/// # let database = Plimsoll::builder().in_memory().replicas(3).open().await?;
 /// let range = KeyRange::prefix("user/".into());
 /// let query = Query { keys: vec![], ranges: vec![Scan::forward(range.clone(), 1_000)] };
 /// let rows = database.read(ReadMode::Strict, query).await?;
@@ -76,6 +80,7 @@ pub struct Watch {
     database: Plimsoll,
     range: KeyRange,
     limit: usize,
+    created: Creation,
     /// How far the watch was answered; `None` before it has begun.
     place: Option<Place>,
     /// Where another watch goes on after what this one has returned.
@@ -86,6 +91,16 @@ pub struct Watch {
     turn: usize,
     /// Keeps the changes from the start of the watch on, until it has caught up.
     leased: Option<Snapshot>,
+}
+
+/// What the handle knew when [`Plimsoll::watch`] was called, which cannot wait for a replica.
+#[derive(Clone, Copy, Debug)]
+struct Creation {
+    instant: Instant,
+    /// How far a replica of this process had evaluated, if one served.
+    evaluated: Option<Hlc>,
+    /// The newest transaction that the handle had answered.
+    answered: Hlc,
 }
 
 /// What a watch returns at a time.
@@ -100,11 +115,21 @@ pub struct Batch {
 }
 
 impl Plimsoll {
-    /// Watches a range of keys. The watch begins with the changes that follow now, unless
-    /// [`Watch::after`] sets an earlier place.
+    /// Watches a range of keys. The watch gets every change that follows this call, however late
+    /// it is first asked, unless [`Watch::after`] or [`Watch::begin`] sets another place.
+    ///
+    /// It gets no earlier change of this handle. In a cluster it may get those that other clients
+    /// have made just before: within the last second, if this process has no replica.
     pub fn watch(&self, range: KeyRange) -> Watch {
+        let shared = self.shared();
+        let readers = shared.own.iter().filter_map(|replica| replica.calls.reader().get());
         Watch {
-            turn: self.shared().turn(),
+            created: Creation {
+                instant: Instant::now(),
+                evaluated: readers.filter_map(LocalReader::evaluated).max(),
+                answered: shared.answered(),
+            },
+            turn: shared.turn(),
             database: self.clone(),
             range,
             limit: LIMIT,
@@ -128,7 +153,7 @@ impl Plimsoll {
     /// # use plimsoll::prelude::*;
     /// # #[tokio::main]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let database = Plimsoll::builder().replicas(3).open().await?;
+    /// # let database = Plimsoll::builder().in_memory().replicas(3).open().await?;
     /// const AGES: Table<String, u8> = Table::new("ages");
     /// database.submit(&AGES.putting("ann", &31)?).await?;
     ///
@@ -185,8 +210,7 @@ impl Watch {
     }
 
     /// Begins now, if the watch has not begun. It then sees everything that follows, and nothing
-    /// that was answered to any client before. Without this call, the first [`Watch::next`] begins
-    /// the watch. Returns the place where the watch stands.
+    /// that was answered to any client before. Returns the place where the watch stands.
     ///
     /// # Errors
     ///
@@ -195,12 +219,28 @@ impl Watch {
     pub async fn begin(&mut self) -> Result<Timestamp, WatchError> {
         self.database.check_range(&self.range).map_err(WatchError::Refused)?;
         if self.place.is_none() {
-            self.announce().await;
-            let now = self.database.read(ReadMode::Strict, Query::default()).await;
-            let now = now.map_err(WatchError::NotBegun)?;
-            self.go_to(Timestamp::last_at(now.at));
+            let now = self.present().await?;
+            self.go_to(Timestamp::last_at(now));
         }
         Ok(self.resume)
+    }
+
+    async fn present(&self) -> Result<Hlc, WatchError> {
+        self.announce().await;
+        let now = self.database.read(ReadMode::Strict, Query::default()).await;
+        Ok(now.map_err(WatchError::NotBegun)?.at)
+    }
+
+    /// A bound above which lie all transactions that took effect after the watch was created.
+    async fn bound_at_creation(&self) -> Result<Hlc, WatchError> {
+        let bound = match self.created.evaluated {
+            Some(evaluated) => evaluated,
+            None => {
+                let now = self.present().await?;
+                now.minus(self.created.instant.elapsed() + CLOCKS_APART)
+            }
+        };
+        Ok(bound.max(self.created.answered))
     }
 
     /// Returns the place from which another watch can go on; `None` before this watch has begun.
@@ -237,7 +277,11 @@ impl Watch {
     /// Like those of [`Watch::next`].
     pub async fn advance(&mut self) -> Result<Option<Batch>, WatchError> {
         check_runtime()?;
-        self.begin().await?;
+        self.database.check_range(&self.range).map_err(WatchError::Refused)?;
+        if self.place.is_none() {
+            let bound = self.bound_at_creation().await?;
+            self.go_to(Timestamp::last_at(bound));
+        }
         let asked = Instant::now();
         let changes = self.ask().await?;
         if changes.changes.is_empty() {
@@ -414,7 +458,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_transaction_that_comes_in_pieces_is_given_as_a_whole_and_resumed_in_front_of() {
-        let database = Plimsoll::builder().open().await.expect("one replica in memory");
+        let database = Plimsoll::builder()
+            .in_memory()
+            .open()
+            .await
+            .expect("one replica in memory");
         let mut watch = database.watch(KeyRange::from("".into())).after(at(1));
         let names = |batch: Option<Batch>| {
             let batch = batch?;

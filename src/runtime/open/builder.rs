@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::blocking;
 use crate::runtime::handle::database::Plimsoll;
 use crate::runtime::handle::error::ReadError;
-use crate::runtime::handle::shared::{DEADLINE, Shared, check_runtime};
+use crate::runtime::handle::shared::{DEADLINE, Shared};
 use crate::runtime::mail::code::Code;
 
 use super::Opening;
@@ -45,6 +45,13 @@ const TICK: Duration = Duration::from_micros(500);
 /// Replicas of one process rarely fail alone, and on a busy machine all of them are slow at times.
 const SUSPECT_AFTER: Duration = Duration::from_secs(2);
 
+/// Where a database keeps its data.
+#[derive(Debug)]
+enum Medium {
+    Folder(PathBuf),
+    Memory,
+}
+
 /// The options with which a database is opened.
 #[derive(Debug)]
 #[must_use = "nothing is opened before `open`"]
@@ -52,7 +59,7 @@ pub struct Builder {
     replicas: u32,
     groups: u32,
     rules: Vec<Rule>,
-    folder: Option<PathBuf>,
+    medium: Option<Medium>,
     profile: Profile,
     deadline: Duration,
     memory: machine::Memory,
@@ -62,8 +69,8 @@ pub struct Builder {
 }
 
 impl Plimsoll {
-    /// Begins to build a database in this process: set how many replicas and which thunks it has,
-    /// then call [`Builder::open`].
+    /// Begins to build a database in this process: give it a [folder](Builder::folder), set how
+    /// many replicas and which thunks it has, then call [`Builder::open`].
     pub fn builder() -> Builder {
         Builder::default()
     }
@@ -79,7 +86,7 @@ impl Default for Builder {
             replicas: 1,
             groups: 1,
             rules: Vec::new(),
-            folder: None,
+            medium: None,
             profile: Profile {
                 active_tick: TICK,
                 suspect_after: SUSPECT_AFTER,
@@ -150,11 +157,17 @@ impl Builder {
     }
 
     /// Keeps the database in this folder, with one folder in it for each replica. The folder is
-    /// created if there is none. Without this call the database is in memory, and its data is gone
-    /// when it is closed. A relative path starts at the working directory in which the database is
-    /// opened.
+    /// created if there is none. A relative path starts at the working directory in which the
+    /// database is opened.
     pub fn folder(mut self, folder: impl Into<PathBuf>) -> Self {
-        self.folder = Some(folder.into());
+        self.medium = Some(Medium::Folder(folder.into()));
+        self
+    }
+
+    /// Keeps the database in memory, so that its data is gone when it is closed. A database needs
+    /// either this or a [folder](Builder::folder), and the later call counts.
+    pub fn in_memory(mut self) -> Self {
+        self.medium = Some(Medium::Memory);
         self
     }
 
@@ -162,8 +175,8 @@ impl Builder {
     /// versions, records for peers, and requests and answers in flight. When it is used up,
     /// transactions wait for a flush, and are refused after 2 s. The default is half of the
     /// machine's memory, or of its container's. Each replica needs [128
-    /// MiB](crate::limits::MEMORY_BYTES_MIN). Without a [folder](Builder::folder) the data itself
-    /// is not bounded.
+    /// MiB](crate::limits::MEMORY_BYTES_MIN). [In memory](Builder::in_memory), the data itself is
+    /// not bounded.
     pub fn memory(mut self, bytes: usize) -> Self {
         self.memory.bytes = Some(bytes);
         self
@@ -214,9 +227,13 @@ impl Builder {
     }
 
     async fn start(self) -> Result<Plimsoll, OpenError> {
-        check_runtime()?;
+        super::check_timers()?;
         self.profile.validate()?;
-        let folder = self.folder.as_deref().map(folders::absolute).transpose()?;
+        let folder = match &self.medium {
+            Some(Medium::Folder(folder)) => Some(folders::absolute(folder)?),
+            Some(Medium::Memory) => None,
+            None => return Err(OpenError::NoStorage),
+        };
         let has_groups = self.groups > 1;
         let nodes: Vec<NodeId> = (1..=self.replicas).map(NodeId::new).collect();
         let membership =

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::Opening;
 use crate::net::{self, Address, Bounds, Credentials, Endpoint};
 use crate::runtime::handle::database::Plimsoll;
-use crate::runtime::handle::shared::{DEADLINE, Network, Shared, check_runtime};
+use crate::runtime::handle::shared::{DEADLINE, Network, Shared};
 use crate::runtime::mail::calls::Calls;
 use crate::runtime::mail::code::Code;
 use crate::runtime::remote::common::Common;
@@ -112,7 +112,7 @@ impl RemoteBuilder {
     }
 
     async fn start(self) -> Result<Plimsoll, OpenError> {
-        check_runtime()?;
+        super::check_timers()?;
         if self.nodes.is_empty() {
             return Err(OpenError::NoNode);
         }

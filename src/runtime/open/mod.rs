@@ -13,5 +13,21 @@ mod tables;
 mod takeover;
 mod unseen_edits;
 
+use super::setup::failure::OpenError;
+
 /// A database that is being opened.
-type Opening = super::handle::Compiled<'static, Result<crate::Plimsoll, super::setup::failure::OpenError>>;
+type Opening = super::handle::Compiled<'static, Result<crate::Plimsoll, OpenError>>;
+
+/// Checks that this is a tokio runtime whose timers follow real time.
+#[allow(clippy::disallowed_methods, reason = "it compares the two clocks")]
+fn check_timers() -> Result<(), OpenError> {
+    crate::runtime::handle::shared::check_runtime()?;
+    // Tokio's clock is read before and after the system's, so it has advanced at least as far.
+    let timers_before = tokio::time::Instant::now();
+    let before = std::time::Instant::now();
+    std::thread::yield_now();
+    if !before.elapsed().is_zero() && timers_before.elapsed().is_zero() {
+        return Err(OpenError::PausedClock);
+    }
+    Ok(())
+}

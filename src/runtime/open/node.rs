@@ -20,7 +20,7 @@ use super::{tables, unseen_edits};
 use crate::blocking;
 use crate::net::{self, Address, Bounds, Caller, Credentials, Endpoint};
 use crate::runtime::handle::database::Plimsoll;
-use crate::runtime::handle::shared::{DEADLINE, Shared, check_runtime};
+use crate::runtime::handle::shared::{DEADLINE, Shared};
 use crate::runtime::mail::code::Code;
 use crate::runtime::mail::inbox::{Event, Inbox, inbox};
 use crate::runtime::offline::{migration, recovery};
@@ -264,7 +264,7 @@ impl NodeBuilder {
     }
 
     async fn start(mut self) -> Result<Plimsoll, OpenError> {
-        check_runtime()?;
+        super::check_timers()?;
         let Caller::Node(own) = self.credentials.caller() else {
             return Err(OpenError::NotANode);
         };

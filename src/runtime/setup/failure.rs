@@ -162,6 +162,18 @@ pub enum OpenError {
     /// A node was to be opened without a folder for its files.
     #[error("the node has no data directory; set one with `folder`")]
     NoFolder,
+    /// An embedded database was not told where to keep its data.
+    #[error(
+        "the database has no data directory; add `.folder(\"data\")` to its builder, or `.in_memory()` if its data \
+         need not outlive it"
+    )]
+    NoStorage,
+    /// Tokio's clock is paused, so every wait for the database's threads would time out at once.
+    #[error(
+        "tokio's clock is paused, but the database runs in real time; remove `start_paused` or `time::pause`, or \
+         test in virtual time with `plimsoll_sim::Kit`"
+    )]
+    PausedClock,
     /// A node was to be opened with the certificate of a client.
     #[error("these are a client's credentials; a node needs its own (`plimsoll certs node`)")]
     NotANode,
@@ -191,8 +203,8 @@ pub enum OpenError {
         /// The least one for so many replicas.
         least: usize,
     },
-    /// The build for which the node is to stand in has no such id, or this program's `rand` cannot
-    /// stand in for the one with which records were logged.
+    /// The build for which the node is to stand in has no such id, or this program's `rand` or
+    /// Arrow cannot stand in for the one with which records were logged.
     #[error("cannot stand in for {id:?}: {why}")]
     Build {
         /// What was given.

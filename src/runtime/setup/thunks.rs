@@ -121,6 +121,15 @@ impl Thunks {
                       0.10.5` and `cargo update rand_xoshiro@0.8 --precise 0.8.2`",
             });
         }
+        #[cfg(feature = "arrow")]
+        if !plimsoll_core::thunk::arrow::are_bytes_unchanged() {
+            return Err(OpenError::Build {
+                id: "arrow 60.1.0".to_owned(),
+                why: "this program's Arrow writes other bytes, which would change logged transactions, so nothing \
+                      was opened; build it again after `cargo update arrow-ipc --precise 60.1.0`, and likewise for \
+                      the other `arrow-*` crates",
+            });
+        }
         let has_probation = self.has_probation;
         let mut registry = self.into_client_registry()?;
         if !has_probation {

@@ -137,7 +137,7 @@ async fn submit(db: &Plimsoll, number: u64, id: TransactionId) -> Result<String,
 }
 
 async fn open_database(directory: &Path) -> Done<Plimsoll> {
-    let builder = Plimsoll::builder().thunks::<(Declared, Loose, Open)>();
+    let builder = Plimsoll::builder().in_memory().thunks::<(Declared, Loose, Open)>();
     #[cfg(not(level_2))]
     let builder = builder.thunk::<Parent>().table(Part::TABLE);
     let builder = builder.folder(directory.join("data"));

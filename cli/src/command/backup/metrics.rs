@@ -31,6 +31,12 @@ fn text(progress: Progress) -> String {
         ),
         ("gaps_total", "counter", "Times that changes were missed", progress.gaps),
         (
+            "gap_timestamp_seconds",
+            "gauge",
+            "When this process last noticed a gap; 0 if never",
+            progress.last_gap.map_or(0, |gap| gap.unix_millis() / 1000),
+        ),
+        (
             "store_errors_total",
             "counter",
             "Requests to the store that failed and were repeated",

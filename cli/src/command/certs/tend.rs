@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use plimsoll::internal::text;
-use plimsoll::net::{Certificate, REVOKED, Serial};
+use plimsoll::net::{Authority, Certificate, REVOKED, Serial};
 use plimsoll::role::Scope;
 use serde_json::json;
 
@@ -106,11 +106,30 @@ pub(super) fn renew(folders: &[PathBuf], authority: &Path, hosts: &Hosts, ends: 
 /// Gives each folder the authorities and the list of revoked certificates from the authority's
 /// folder.
 pub(super) fn trust(folders: &[PathBuf], authority: &Path) -> Result<Answer, Failure> {
-    let Kept { trusted, .. } = Kept::read(authority)?;
+    let Kept { authority, trusted } = Kept::read(authority)?;
+    for folder in folders {
+        // An HTTPS client has only the file of authorities.
+        if folder.join(CERTIFICATE).exists() || !folder.join(AUTHORITY).exists() {
+            check_cluster(folder, &certificate(folder)?, &authority)?;
+        }
+    }
     folders.iter().try_for_each(|folder| write_trusted(folder, &trusted))?;
     let folders: Vec<String> = folders.iter().map(|folder| folder.display().to_string()).collect();
     let text = folders.iter().map(|folder| format!("{folder}\n")).collect::<String>();
     Ok(Answer::new(text, json!({ "folders": folders })))
+}
+
+/// Another cluster's authority would lock a node out, and its list of revocations is never read.
+fn check_cluster(folder: &Path, found: &Certificate, authority: &Authority) -> Result<(), Failure> {
+    if found.cluster == authority.cluster() {
+        return Ok(());
+    }
+    Err(Failure::Failed(format!(
+        "{}: belongs to cluster {}, but the authority to {}; nothing was changed",
+        folder.display(),
+        found.cluster,
+        authority.cluster()
+    )))
 }
 
 fn write_trusted(folder: &Path, trusted: &Trusted) -> Result<(), Failure> {
@@ -125,7 +144,7 @@ fn write_trusted(folder: &Path, trusted: &Trusted) -> Result<(), Failure> {
 /// serial numbers of lost ones.
 pub(super) fn revoke(whose: &[String], authority: &Path) -> Result<Answer, Failure> {
     // Only the owner of the authority may write the list.
-    Kept::read(authority)?;
+    let kept = Kept::read(authority)?;
     let (mut list, mut listed) = revoked(authority)?;
     let mut serials = Vec::new();
     for who in whose {
@@ -133,6 +152,7 @@ pub(super) fn revoke(whose: &[String], authority: &Path) -> Result<Answer, Failu
         let (serial, line) = match folder.is_dir() {
             true => {
                 let found = certificate(folder)?;
+                check_cluster(folder, &found, &kept.authority)?;
                 let caller = found.caller.ok_or_else(|| {
                     let why = "an authority cannot be revoked; replace it with `plimsoll certs authority --after`";
                     Failure::Failed(format!("{}: {why}", folder.display()))

@@ -14,12 +14,8 @@ export type Int64 = number | bigint;
 "#;
 
 const CLIENT: &str = "\
-/** A client whose calls are refused if the program does not know one of their fields. */
-export class Client extends plimsoll.Plimsoll<Api> {
-  constructor(nodes: readonly string[], options: plimsoll.Options = {}) {
-    super(nodes, { strict: true, ...options });
-  }
-}
+/** A client with the types of this program. */
+export class Client extends plimsoll.Plimsoll<Api> {}
 ";
 
 /// The base class of a client with [`Conversions`].

@@ -13,7 +13,7 @@ use plimsoll_core::thunk::action_queue::{is_failing, job_id};
 use plimsoll_core::thunk::administer::Administer;
 use serde_json::json;
 
-use crate::command::Answer;
+use crate::command::{Answer, say};
 
 /// Ids in one transaction. It is halved where large arguments exceed the cost limit.
 const BATCH: usize = 256;
@@ -44,8 +44,13 @@ impl Change {
         }
     }
 
-    /// Changes those that have this name at one snapshot. Some may have ended by their batch.
-    pub(super) async fn by_name(self, database: &Plimsoll, name: &str, only_failed: bool) -> Result<Answer, ReadError> {
+    /// Those that have this name at one snapshot, and to which this change applies.
+    pub(super) async fn named(
+        self,
+        database: &Plimsoll,
+        name: &str,
+        only_failed: bool,
+    ) -> Result<BTreeSet<JobId>, ReadError> {
         let snapshot = database.snapshot(ReadMode::Strict).await?;
         let mut ids = BTreeSet::new();
         let mut failures = snapshot.rows(FAILURES, Scan::forward(FAILURES.all(), usize::MAX));
@@ -67,20 +72,29 @@ impl Change {
             };
             ids.extend((is_meant && action.name == name).then(|| job_id(id)));
         }
-        if ids.is_empty() {
-            let state = if self == Self::Retry || only_failed {
-                "has failed"
-            } else {
-                "is listed"
-            };
-            return Ok(self
-                .answer(0)
-                .absent(format!("no job or action named {name:?} {state}")));
-        }
-        Ok(self
-            .apply(database, &ids)
-            .await
-            .map_or_else(|failed| failed, |count| self.answer(count)))
+        Ok(ids)
+    }
+
+    pub(super) fn none_named(self, name: &str, only_failed: bool) -> Answer {
+        let state = if self == Self::Retry || only_failed {
+            "has failed"
+        } else {
+            "is listed"
+        };
+        self.answer(0)
+            .absent(format!("no job or action named {name:?} {state}"))
+    }
+
+    pub(super) fn would_change(self, count: usize) -> Answer {
+        let text = format!("{count} would be {}\n", self.done());
+        Answer::new(text, json!({ self.done(): 0, "matching": count }))
+    }
+
+    /// Changes what [`Change::named`] has found. Some may have ended by their batch.
+    pub(super) async fn all_of(self, database: &Plimsoll, ids: &BTreeSet<JobId>) -> Answer {
+        say(format_args!("{} are to be {}", ids.len(), self.done()));
+        let changed = self.apply(database, ids).await;
+        changed.map_or_else(|failed| failed, |count| self.answer(count))
     }
 
     /// Returns how many were changed, or the answer that says how far it has come.

@@ -170,6 +170,7 @@ impl Fleet {
         let variables = vec![
             ("PLIMSOLL_BUILD_NAME", format!("{}.{compiler}", build.release).into()),
             ("PLIMSOLL_HTTP", self.customers.nodes[seat].to_string().into()),
+            ("PLIMSOLL_HTTP_OPEN", "true".into()),
             ("SHOP_RELEASE", build.release.to_string().into()),
             ("SHOP_BROKEN", build.is_broken.to_string().into()),
         ];

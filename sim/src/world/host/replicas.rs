@@ -105,10 +105,17 @@ impl Host {
                     .entry(settlement.id)
                     .or_insert(settlement.effective);
             }
+            let outcome_hash = match &settlement.outcome {
+                // Each replica quotes what its own runs of such a thunk have given.
+                Outcome::Aborted(abort @ Abort::NotDeterministic { .. }) => {
+                    content_of(&(settlement.effective, abort.without_wording().as_ref()))
+                }
+                outcome => content_of(&(settlement.effective, outcome)),
+            };
             EvaluatedTransaction {
                 timestamp: settlement.record,
                 id: settlement.id,
-                outcome_hash: content_of(&(settlement.effective, &settlement.outcome)),
+                outcome_hash,
             }
         };
         // A void record leaves no trace, like one that a decree has cut off.

@@ -13,6 +13,7 @@ use plimsoll::id::GroupId;
 use plimsoll::key::Key;
 use plimsoll_core::groups::Layout;
 use plimsoll_core::handoff::Batch;
+use plimsoll_core::record::Rules;
 use plimsoll_engine::engine::{self, Answer, Done, Input, Question, Report, Work};
 use plimsoll_invariants::placement::{remembered_of, start_values_in};
 use plimsoll_protocol as protocol;
@@ -141,6 +142,8 @@ fn note_own(batch: &Batch, noted: Option<&Noted>) {
         let own = all.filter(|(_, one)| {
             let header = &one.header;
             let is_marked = header.content.is_some() || !header.placement.is_empty() || header.seed.is_some();
+            // A replay would evaluate a bare call by today's rules.
+            let is_marked = is_marked || header.rules < Rules::Level7;
             crate::world::is_of_nodes(one) || is_marked || one.footprint.reads.last().is_some_and(Key::is_system)
         });
         // A record that is skipped comes again without its thunk.

@@ -20,8 +20,8 @@
 //! # Why every replica stores the same bytes
 //!
 //! Each replica decodes a batch, combines it, and encodes it again. The Arrow library keeps
-//! metadata in the order of their keys, and hashes nothing but dictionaries, which are refused. Its
-//! version is pinned, because another version might lay out the bytes differently.
+//! metadata in the order of their keys, and hashes nothing but dictionaries, which are refused. A
+//! database refuses to open with a version of the library that lays out known batches differently.
 //!
 //! ```
 //! # use plimsoll_core as plimsoll;
@@ -48,11 +48,14 @@
 
 mod append;
 mod error;
+mod known_bytes;
 mod stored;
 mod upsert;
 
 pub use append::Append;
 pub use error::BatchError;
+#[doc(hidden)]
+pub use known_bytes::are_bytes_unchanged;
 pub use stored::{decode, encode};
 pub use upsert::{Upsert, Upserted};
 

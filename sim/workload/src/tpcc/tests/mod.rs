@@ -48,7 +48,10 @@ async fn watch(database: Plimsoll, is_over: Arc<AtomicBool>) -> u32 {
 }
 
 async fn clients_end_and_conditions_hold(scale: Scale) -> Tally {
-    let builder = Plimsoll::builder().replicas(3).deadline(Duration::from_secs(120));
+    let builder = Plimsoll::builder()
+        .in_memory()
+        .replicas(3)
+        .deadline(Duration::from_secs(120));
     let database = drive::with_thunks(builder).open().await.unwrap();
     drive::load(&database, &scale, 1).await.unwrap();
     let is_over = Arc::new(AtomicBool::new(false));

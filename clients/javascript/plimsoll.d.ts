@@ -64,8 +64,6 @@ export interface Options {
     token?: string | undefined;
     /** How long a call keeps trying, 10 seconds by default. */
     deadlineMs?: number | undefined;
-    /** Whether a call is refused if the program does not know one of its fields. */
-    strict?: boolean | undefined;
 }
 export interface StreamOptions {
     /** Ends the subscription or iteration at once, and without an error. */
@@ -158,7 +156,7 @@ export declare class Plimsoll<Api = unknown> {
     headers: Record<string, string>;
     deadlineMs: number;
     /** @param nodes Addresses like `http://127.0.0.1:7480`. */
-    constructor(nodes: readonly string[], { token, deadlineMs, strict }?: Options);
+    constructor(nodes: readonly string[], { token, deadlineMs }?: Options);
     /** Runs a thunk, such as `bank.transfer` or `bank.transfer@2`, and returns its output. */
     call<Name extends NameIn<Api, "thunks">>(thunk: Typed<Api, Name>, args: TypeIn<Api, "thunks", Name, "arguments">, id?: string): Promise<TypeIn<Api, "thunks", Name, "output">>;
     call<Output = unknown>(thunk: Untyped<Api, string>, args: unknown, id?: string): Promise<Output>;
@@ -183,7 +181,8 @@ export declare class Plimsoll<Api = unknown> {
     scan<Key = unknown, Row = unknown>(prefix: readonly unknown[], rows: Untyped<Api, Rows>): AsyncGenerator<[Key, Row], void>;
     /**
      * Yields batches of changes to keys with a prefix, each with its cursor `place`, without end.
-     * It starts behind `after`, a cursor or a timestamp, or else when the iteration starts.
+     * It starts behind `after`, a cursor or a timestamp, or else at once: before any later request of
+     * this client is sent.
      */
     watch(prefix?: Data, after?: string, { signal }?: StreamOptions): AsyncGenerator<{
         changes: Change[];

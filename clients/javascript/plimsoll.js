@@ -5,10 +5,11 @@ return Math.max(0,Math.floor(Date.now()+this.#aheadMs))}learn(response){const ti
 if(time!==void 0)this.#aheadMs=time-Date.now()}expiryTest(){const[made,wall,steady]=[this.now(),Date.
 now(),performance.now()];const elapsed=()=>Math.max(Date.now()-wall,performance.now()-steady);return time=>time-
 elapsed()-made>OUTCOME_WINDOW_MS+MARGIN_MS}};function closable(outer,generate){const control=new AbortController;const abort=()=>{control.abort()};
-const generator=(async function*(){if(outer?.aborted)return;outer?.addEventListener("abort",abort);try{
-yield*generate(control.signal)}finally{outer?.removeEventListener("abort",abort)}})();const[close,fail]=[
-generator.return.bind(generator),generator.throw.bind(generator)];generator.return=value=>{abort();return close(
-value)};generator.throw=error=>{abort();return fail(error)};return generator}var ParseError=class extends Error{constructor(message,options){super(message);this.name="ParseError";
+if(outer?.aborted)abort();outer?.addEventListener("abort",abort,{signal:control.signal});const items=generate(
+control.signal);const generator=(async function*(){if(control.signal.aborted)return;try{yield*items}finally{
+outer?.removeEventListener("abort",abort)}})();const[close,fail]=[generator.return.bind(generator),generator.
+throw.bind(generator)];generator.return=value=>{abort();return close(value)};generator.throw=error=>{
+abort();return fail(error)};return generator}var ParseError=class extends Error{constructor(message,options){super(message);this.name="ParseError";
 this.type=options.type;this.field=options.field;this.value=options.value;this.line=options.line}};var LF=10;var CR=13;var SPACE=32;var MAX_FIELD_PREFIX_LENGTH=6;function createParser(config2){if(typeof config2===
 "function"){throw new TypeError("`config` must be an object, got a function instead. Did you mean `c\
 reateParser({onEvent: fn})`?")}const{maxBufferSize,onComment,onError,onEvent,onId,onRetry}=config2;const pendingFragments=[];
@@ -91,10 +92,10 @@ i++}return line.length<=field.length||line.charCodeAt(field.length)===58}var SIL
 {onId:id=>this.#events.push({id}),onEvent:event=>{if(event.id!==void 0)this.#events.pop();this.#events.
 push(event)}});constructor(response){this.#reader=response.body?.getReader()}static async open(response){
 const reader=new _EventReader(response);if(await reader.#fill())return reader;throw new Error(`${response.
-url} sent no event`)}async*events(signal){signal.addEventListener("abort",this.#close);try{do{for(const event of this.#events.
+url} sent no event`)}async*events(signal){signal.addEventListener("abort",this.close);try{do{for(const event of this.#events.
 splice(0)){if(signal.aborted)return;yield event}}while(!signal.aborted&&await this.#fill())}finally{
-signal.removeEventListener("abort",this.#close);this.#close()}}#close=()=>void this.#reader?.cancel().
-catch(()=>void 0);async#fill(){while(this.#events.length===0){const timer=setTimeout(this.#close,SILENCE_MAX_MS);
+signal.removeEventListener("abort",this.close);this.close()}}close=()=>void this.#reader?.cancel().catch(
+()=>void 0);async#fill(){while(this.#events.length===0){const timer=setTimeout(this.close,SILENCE_MAX_MS);
 const chunk=await this.#reader?.read().catch(()=>void 0);clearTimeout(timer);if(!chunk||chunk.done)return false;
 this.#parser.feed(this.#decoder.decode(chunk.value,{stream:true}))}return true}};function isInteger(value){return INTEGER_REGEX.test(value)}var INTEGER_REGEX=/^-?[0-9]+$/;function isNumber(value){
 return NUMBER_REGEX.test(value)}var NUMBER_REGEX=/^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/;function isSafeNumber(value,config2){
@@ -355,8 +356,8 @@ result};wake()});const stop=this.add(subscription,signal);const timer=setTimeout
 failure??this.#link.failure(void 0))},Math.min(deadlineMs,2**31-1));signal.addEventListener("abort",
 ()=>{wake()});try{for(let yielded;!signal.aborted;){const{newest,error}=state;if(newest&&newest.result!==
 yielded){yielded=newest.result;yield newest.output}else if(error)throw error;else await new Promise(
-resolve=>wake=resolve)}}finally{clearTimeout(timer);stop()}}};var DOUBTS_MAX=1e4;var Failed=class extends Error{status;answer;constructor(status,answer){super(answer.
-reason??"no answer");this.status=status;this.answer=answer}};var Aborted=class extends Failed{get detail(){
+resolve=>wake=resolve)}}finally{clearTimeout(timer);stop()}}};var DOUBTS_MAX=1e4;var URL_LENGTH_MAX=4e3;var Failed=class extends Error{status;answer;constructor(status,answer){
+super(answer.reason??"no answer");this.status=status;this.answer=answer}};var Aborted=class extends Failed{get detail(){
 return this.answer.detail}};var Unknown=class extends Failed{id=this.answer.id??""};function newId(){
 return idAt(Date.now())}function idAt(unixMs){const random=hex(crypto.getRandomValues(new Uint8Array(
 10)));const variant=(8+(parseInt(random.charAt(4),16)&3)).toString(16);const time=unixMs.toString(16).
@@ -364,79 +365,86 @@ padStart(12,"0");const digits=`${time}7${random.slice(1,4)}${variant}${random.sl
 replace(/^(.{8})(.{4})(.{4})(.{4})/,"$1-$2-$3-$4-")}function toBytes(data){if(data instanceof Uint8Array)
 return data;if(isHex2(data)){if(data.hex.length%2||/[^\da-f]/i.test(data.hex)){throw new TypeError("\
 `hex` must have two hexadecimal digits for each byte")}return Uint8Array.from(data.hex.match(/../g)??
-[],pair=>parseInt(pair,16))}if(/\p{Surrogate}/u.test(data))throw new TypeError("the text has an unpa\
-ired surrogate");return new TextEncoder().encode(data)}function isHex2(data){return typeof data==="o\
-bject"&&data!==null&&"hex"in data}function keyPath(key){return`/v1/kv/${hex(key)}?hex=true`}function queryPath(name,args){
-return`/v1/query/${encodeURIComponent(name)}?args=${encodeURIComponent(stringify2(args)??"{}")}`}function rowsQuery(prefix,{
-table,index,from,to,reverse,mode}){const query={table,reverse:String(reverse??false),mode:mode??"str\
-ict"};if(index!==void 0)query.index=index;for(const[name,bound]of Object.entries({prefix,from,to})){
-const text=stringify2(bound??[])??"[]";if(text!=="[]")query[name]=text}return query}function baseOf(node){
-const page=globalThis.location?.href;const base=page!==void 0||node.includes("://")?node:"http://"+node;
-try{const url=new URL(base,page);if(/^https?:$/.test(url.protocol)&&!url.username)return base.replace(
-/\/+$/,"")}catch{}throw new TypeError(`"${node}" is not a node's address; give one like http://127.0\
-.0.1:7480`)}function unknown(id,cause){const reason=`the outcome of ${id} is unknown; resend it unde\
-r this id, or resolve it: ${cause.message}`;return new Unknown(cause.status,{outcome:"unknown",id,reason})}
-var Misdated=class extends Failed{};function decode(entry){const part=(typed,raw)=>raw===void 0?typed:
-toBytes(raw);return[part(entry.key,entry.raw_key),part(entry.value,entry.raw_value)]}var Plimsoll=class{nodes;headers;deadlineMs;#racer=new Racer;#doubts=new Set;#clock=new Clock;#asksForIds=false;#subscriptions=new Subscriptions(
+[],pair=>parseInt(pair,16))}if(typeof data!=="string")throw new TypeError("a key or value must be a \
+string, a Uint8Array or { hex }");if(/\p{Surrogate}/u.test(data))throw new TypeError("the text has a\
+n unpaired surrogate");return new TextEncoder().encode(data)}function isHex2(data){return typeof data===
+"object"&&data!==null&&"hex"in data}function keyPath(key){return`/v1/kv/${hex(key)}?hex=true`}function queryRequest(name,args,mode){
+const path=`/v1/query/${encodeURIComponent(name)}?mode=${encodeURIComponent(mode)}`;const body=stringify2(
+args)??"{}";const whole=`${path}&args=${encodeURIComponent(body)}`;if(whole.length<=URL_LENGTH_MAX)return[
+whole,{method:"GET"}];return[path,{method:"POST",body,headers:{"Content-Type":"application/json"}}]}
+function rowsQuery(prefix,{table,index,from,to,reverse,mode}){const query={table,reverse:String(reverse??
+false),mode:mode??"strict"};if(index!==void 0)query.index=index;for(const[name,bound]of Object.entries(
+{prefix,from,to})){const text=stringify2(bound??[])??"[]";if(text!=="[]")query[name]=text}return query}
+function baseOf(node){const page=globalThis.location?.href;const base=page!==void 0||node.includes("\
+://")?node:"http://"+node;try{const url=new URL(base,page);if(/^https?:$/.test(url.protocol)&&!url.username)
+return base.replace(/\/+$/,"")}catch{}throw new TypeError(`"${node}" is not a node's address; give o\
+ne like http://127.0.0.1:7480`)}function unknown(id,cause){const reason=`the outcome of ${id} is unk\
+nown; resend it under this id, or resolve it: ${cause.message}`;return new Unknown(cause.status,{outcome:"\
+unknown",id,reason})}var Misdated=class extends Failed{};function decode(entry){const part=(typed,raw)=>raw===
+void 0?typed:toBytes(raw);return[part(entry.key,entry.raw_key),part(entry.value,entry.raw_value)]}var Plimsoll=class{nodes;headers;deadlineMs;#racer=new Racer;#doubts=new Set;#clock=new Clock;#asksForIds=false;#starting=new Set;#subscriptions=new Subscriptions(
 {fetch:(url,init)=>this.#request(url,init),race:(attempt,closed)=>this.#race(attempt,closed),headers:()=>JSON.
 stringify(this.headers),leave:node=>{this.#leave(node)},failure:cause=>this.#failure(cause)});constructor(nodes,{
-token,deadlineMs=1e4,strict}={}){if(typeof nodes==="string"||nodes.length===0){throw new TypeError('\
-give an array of at least one node, like ["http://127.0.0.1:7480"]')}if(token&&/[^ -~]/.test(token.trim())){
+token,deadlineMs=1e4}={}){if(typeof nodes==="string"||nodes.length===0){throw new TypeError('give an\
+ array of at least one node, like ["http://127.0.0.1:7480"]')}if(token&&/[^ -~]/.test(token.trim())){
 throw new TypeError("the token contains a line break or another invalid character")}this.nodes=[...nodes].
-map(node=>baseOf(String(node)));this.headers=token?{Authorization:"Bearer "+token.trim()}:{};if(strict)
-this.headers.Prefer="handling=strict";this.deadlineMs=deadlineMs}async call(thunk,args,id){const path="\
-/v1/call/"+encodeURIComponent(thunk);const body=stringify2(args);if(this.#asksForIds)id??=await this.#idFor(
-thunk,args);return(await this.#submit("POST",path,body,id)).output}refusal(_,error){return error instanceof
-Aborted?error.detail:void 0}async operations(operations,id){const{output}=await this.#submit("POST",
-"/v1/txn",stringify2({operations}),id);return output}async put(key,value,id){const bytes=toBytes(key);
-const body=isHex2(value)||value instanceof Uint8Array?new Uint8Array(toBytes(value)):value;if(bytes.
-length>0)return(await this.#submit("PUT",keyPath(bytes),body,id)).timestamp;const operations=[{put:{
-key:bytes,value:body}}];return(await this.#submit("POST","/v1/txn",stringify2({operations}),id)).timestamp}async delete(key,id){
-const bytes=toBytes(key);if(bytes.length===0)return(await this.operations([{delete:{key}}],id))[0]===
-true;return(await this.#submit("DELETE",keyPath(bytes),void 0,id)).removed===true}async get(key,mode="\
-strict"){const bytes=toBytes(key);if(bytes.length===0){const[entry]=(await this.#page({to:"00",mode})).
-entries;return entry?toBytes(entry.value):null}const path=`${keyPath(bytes)}&mode=${encodeURIComponent(
-mode)}`;return this.#race(async(node,signal)=>{const response=await this.#request(node+path,{signal});
-if(response.ok)return valueOf(response);const failed=await failureOf(response);const isOfNode=response.
-headers.has("plimsoll-at")||response.type==="cors"&&!isUnrouted(failed);if(response.status===404&&isOfNode)
-return null;throw failed})}async*scan(prefix,how="strict"){const query=typeof how==="string"?{prefix:hex(
-toBytes(prefix??"")),mode:how}:rowsQuery(prefix,how);for(;;){const page=await this.#page(query);for(const entry of page.
-entries)yield decode(entry);if(page.next===null)return;query.after=page.next;query.mode="at:"+page.at}}watch(prefix="",after,{
-signal}={}){return closable(signal,closed=>this.#changes(prefix,after,closed))}consume(feed,mark,{signal}={}){
-const post=(step,body,closed)=>{const path=`/v1/feeds/${encodeURIComponent(feed)}/${step}`;const request={
-method:"POST",body:JSON.stringify(body),headers:{"Content-Type":"application/json"}};const attempt=async(node,signal2)=>expectJson(
-await this.#request(node+path,{...request,signal:signal2}),"continues");return this.#race(attempt,closed,
-FEED_HEDGE_MIN_MS)};return closable(signal,closed=>batches({post,decode},mark??null,closed))}async query(name,args,mode="\
-strict"){const path=`${queryPath(name,args)}&mode=${encodeURIComponent(mode)}`;try{return(await this.#fetch(
-"GET",path,"output")).output}catch(error){const isAborted=error instanceof Failed&&error.answer.outcome===
-"aborted";throw isAborted?new Aborted(error.status,error.answer):error}}live(name,args,{signal}={}){
-const outputs=closable(signal,closed=>this.#subscriptions.outputs(name,args,this.deadlineMs,closed));
-return outputs}subscribe(name,args,listener,{signal}={}){if(typeof listener!=="function")throw new TypeError(
+map(node=>baseOf(String(node)));this.headers=token?{Authorization:"Bearer "+token.trim()}:{};this.deadlineMs=
+deadlineMs}async call(thunk,args,id){const path="/v1/call/"+encodeURIComponent(thunk);const body=stringify2(
+args);if(this.#asksForIds)id??=await this.#idFor(thunk,args);return(await this.#submit("POST",path,body,
+id)).output}refusal(_,error){return error instanceof Aborted?error.detail:void 0}async operations(operations,id){
+const{output}=await this.#submit("POST","/v1/txn",stringify2({operations}),id);return output}async put(key,value,id){
+const bytes=toBytes(key);const body=new Uint8Array(toBytes(value));if(bytes.length>0)return(await this.#submit(
+"PUT",keyPath(bytes),body,id)).timestamp;const operations=[{put:{key:bytes,value:body}}];return(await this.#submit(
+"POST","/v1/txn",stringify2({operations}),id)).timestamp}async delete(key,id){const bytes=toBytes(key);
+if(bytes.length===0)return(await this.operations([{delete:{key}}],id))[0]===true;return(await this.#submit(
+"DELETE",keyPath(bytes),void 0,id)).removed===true}async get(key,mode="strict"){const bytes=toBytes(
+key);if(bytes.length===0){const[entry]=(await this.#page({to:"00",mode})).entries;return entry?toBytes(
+entry.value):null}const path=`${keyPath(bytes)}&mode=${encodeURIComponent(mode)}`;return this.#race(
+async(node,signal)=>{const response=await this.#request(node+path,{signal});if(response.ok)return valueOf(
+response);const failed=await failureOf(response);const isOfNode=response.headers.has("plimsoll-at")||
+response.type==="cors"&&!isUnrouted(failed);if(response.status===404&&isOfNode)return null;throw failed})}async*scan(prefix,how="\
+strict"){const query=typeof how==="string"?{prefix:hex(toBytes(prefix??"")),mode:how}:rowsQuery(prefix,
+how);for(;;){const page=await this.#page(query);for(const entry of page.entries)yield decode(entry);
+if(page.next===null)return;query.after=page.next;query.mode="at:"+page.at}}watch(prefix="",after,{signal}={}){
+const query=new URLSearchParams({hex:"true",prefix:hex(toBytes(prefix))});if(after)query.set("after",
+after);return closable(signal,closed=>this.#changes(query,after?void 0:this.#startWatch(query,closed),
+closed))}consume(feed,mark,{signal}={}){const post=(step,body,closed)=>{const path=`/v1/feeds/${encodeURIComponent(
+feed)}/${step}`;const request={method:"POST",body:JSON.stringify(body),headers:{"Content-Type":"appl\
+ication/json"}};const attempt=async(node,signal2)=>expectJson(await this.#request(node+path,{...request,
+signal:signal2}),"continues");return this.#race(attempt,closed,FEED_HEDGE_MIN_MS)};return closable(signal,
+closed=>batches({post,decode},mark??null,closed))}async query(name,args,mode="strict"){const[path,request]=queryRequest(
+name,args,mode);try{return(await this.#fetch(path,"output",request)).output}catch(error){const isAborted=error instanceof
+Failed&&error.answer.outcome==="aborted";throw isAborted?new Aborted(error.status,error.answer):error}}live(name,args,{
+signal}={}){const outputs=closable(signal,closed=>this.#subscriptions.outputs(name,args,this.deadlineMs,
+closed));return outputs}subscribe(name,args,listener,{signal}={}){if(typeof listener!=="function")throw new TypeError(
 "the third argument of `subscribe` must be a function");const subscription=new Subscription(name,args,
 ()=>{listener({...subscription.update})});return this.#subscriptions.add(subscription,signal)}nextId(){
-return idAt(this.#clock.now())}async status(id){return await this.#fetch("GET","/v1/transactions/"+encodeURIComponent(
+return idAt(this.#clock.now())}async status(id){return await this.#fetch("/v1/transactions/"+encodeURIComponent(
 id),"outcome")}async resolve(id){try{const path=`/v1/transactions/${encodeURIComponent(id)}/resolve`;
-return await this.#fetch("POST",path,"outcome")}catch(error){throw error instanceof Failed&&error.status!==
-400?unknown(id,error):error}}async#request(url,init){const headers=new Headers(this.headers);new Headers(
-init.headers).forEach((value,name)=>{headers.set(name,value)});const response=await fetch(url,{...init,
-headers,cache:"no-store"});this.#clock.learn(response);this.#asksForIds||=response.headers.get("plim\
-soll-ids")==="ask";return response}async#idFor(thunk,args){const body=stringify2({call:thunk,arguments:args})??
-null;const headers={"Content-Type":"application/json"};return this.#race(async(node,signal)=>{const response=await this.#request(
-node+"/v1/ids",{method:"POST",body,headers,signal});if(response.status<400||response.status>=500){return(await expectJson(
-response,"id")).id}await response.body?.cancel();return void 0})}#failure(cause){if(cause instanceof
-Failed)return cause;const why=cause instanceof Error?`: ${String(cause.cause instanceof Error?cause.
-cause:cause)}`:"";return new Failed(null,{reason:`no node answers within ${String(this.deadlineMs)} \
-ms${why}`})}#race(attempt,closed,hedgeMinMs=0){const{nodes,deadlineMs}=this;return this.#racer.run({
-nodes,deadlineMs,attempt,isFinal,timedOut:last=>this.#failure(last),closed,hedgeMinMs})}#leave(node){
-this.nodes.sort((a,b)=>Number(a===node)-Number(b===node))}#fetch(method,path,field){return this.#race(
-async(node,signal)=>expectJson(await this.#request(node+path,{method,signal}),field))}async#page(query){
-const parameters=new URLSearchParams({hex:"true",limit:"1000",...query});return await this.#fetch("G\
-ET",`/v1/scan?${parameters.toString()}`,"entries")}async*#changes(prefix,after,closed){const query=new URLSearchParams(
-{hex:"true",prefix:hex(toBytes(prefix))});if(after)query.set("after",after);const connect=async(node,signal)=>{
-const response=await this.#request(`${node}/v1/watch?${query.toString()}`,{signal});if(!response.ok)
-throw await failureOf(response);return{node,reader:await EventReader.open(response)}};for(let hasBegun=false;!closed.
-aborted;hasBegun=true){const opened=await this.#race(connect,closed).catch(error=>{if(!closed.aborted&&
-(!hasBegun||isFinal(error)))throw error});if(!opened)continue;for await(const{id,event,data}of opened.
+return await this.#fetch(path,"outcome",{method:"POST"})}catch(error){throw error instanceof Failed&&
+error.status!==400?unknown(id,error):error}}async#request(url,init){const headers=new Headers(this.headers);
+new Headers(init.headers).forEach((value,name)=>{headers.set(name,value)});const response=await fetch(
+url,{...init,headers,cache:"no-store"});this.#clock.learn(response);this.#asksForIds||=response.headers.
+get("plimsoll-ids")==="ask";return response}async#idFor(thunk,args){const body=stringify2({call:thunk,
+arguments:args})??null;const headers={"Content-Type":"application/json"};return this.#race(async(node,signal)=>{
+const response=await this.#request(node+"/v1/ids",{method:"POST",body,headers,signal});if(response.status<
+400||response.status>=500){return(await expectJson(response,"id")).id}await response.body?.cancel();
+return void 0})}#failure(cause){if(cause instanceof Failed)return cause;const why=cause instanceof Error?
+`: ${String(cause.cause instanceof Error?cause.cause:cause)}`:"";return new Failed(null,{reason:`no \
+node answers within ${String(this.deadlineMs)} ms${why}`})}async#race(attempt,closed,hedgeMinMs=0){if(this.#starting.
+size>0)await Promise.all(this.#starting);return this.#raceAtOnce(attempt,closed,hedgeMinMs)}#raceAtOnce(attempt,closed,hedgeMinMs=0){
+const{nodes,deadlineMs}=this;return this.#racer.run({nodes,deadlineMs,attempt,isFinal,timedOut:last=>this.#failure(
+last),closed,hedgeMinMs})}#leave(node){this.nodes.sort((a,b)=>Number(a===node)-Number(b===node))}#fetch(path,field,request={}){
+return this.#race(async(node,signal)=>expectJson(await this.#request(node+path,{...request,signal}),
+field))}async#page(query){const parameters=new URLSearchParams({hex:"true",limit:"1000",...query});return await this.#fetch(
+`/v1/scan?${parameters.toString()}`,"entries")}async#openWatch(query,node,signal){const response=await this.#request(
+`${node}/v1/watch?${query.toString()}`,{signal});if(!response.ok)throw await failureOf(response);return{
+node,reader:await EventReader.open(response)}}#startWatch(query,closed){const start=this.#raceAtOnce(
+(node,signal)=>this.#openWatch(query,node,signal),closed);const ended=start.then(({reader})=>{if(closed.
+aborted)reader.close();else closed.addEventListener("abort",reader.close)}).catch(()=>void 0).finally(
+()=>this.#starting.delete(ended));this.#starting.add(ended);return start}async*#changes(query,start,closed){
+const connect=()=>this.#race((node,signal)=>this.#openWatch(query,node,signal),closed);for(let hasBegun=false;!closed.
+aborted;hasBegun=true){const opened=await(hasBegun||!start?connect():start).catch(error=>{if(!closed.
+aborted&&(!hasBegun||isFinal(error)))throw error});if(!opened)continue;for await(const{id,event,data}of opened.
 reader.events(closed)){const said=data?parse2(data):{};if(event==="end"){const failed=new Failed(said.
 status??null,said);if(isFinal(failed))throw failed;break}if(id)query.set("after",id);if(said.changes)
 yield{changes:said.changes,place:id??""}}this.#leave(opened.node);await new Promise(resolve=>setTimeout(

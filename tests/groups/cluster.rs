@@ -56,6 +56,15 @@ pub(super) fn cluster(name: &str, groups: u32, replicas: u32) -> Cluster {
     Cluster::begun(name, (groups * replicas + 1) as usize, groups * replicas, divided)
 }
 
+/// Waits until the nodes have declared their tables, which takes transactions over all groups.
+pub(super) async fn declared(nodes: &[Plimsoll]) {
+    for node in nodes {
+        for table in node.registry().tables() {
+            node.table_ready(table.name()).await.unwrap();
+        }
+    }
+}
+
 pub(super) fn node(cluster: &Cluster, number: u32) -> NodeBuilder {
     let builder = cluster
         .node(number, cluster.credentials(Some(number)))
@@ -254,6 +263,7 @@ async fn chosen_ids_and_live_queries_need_no_group_between_their_keys() {
             == 3
     })
     .await;
+    declared(&nodes).await;
     nodes[0].submit(&audit(1)).await.unwrap();
     nodes.pop().unwrap().shutdown().await;
     let (db, call) = (&nodes[0], pay(11, 10, 1));

@@ -15,7 +15,7 @@ use plimsoll::prelude::*;
 use plimsoll::table::{Definition, IndexedTable};
 use plimsoll::time::Hlc;
 
-use super::cluster::{close, node, until};
+use super::cluster::{close, declared, node, until};
 use super::{ACCOUNTS, Pay, by_tens, pay};
 use crate::loopback::{Cluster, PATIENCE};
 
@@ -111,6 +111,7 @@ async fn contended_transactions_within_a_group_stay_there_and_never_retry() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
+    declared(&nodes).await;
     let switches = issued_across(&client).await;
     let drawn = join_all((0..120).map(async |number| client.submit(&draw(number % 6, None)).await.unwrap())).await;
     let staged = async |account: u64| {

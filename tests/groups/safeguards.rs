@@ -16,7 +16,7 @@ use plimsoll_engine::replica::Repair;
 use plimsoll_protocol::node::Standing;
 use plimsoll_store::disk::FolderDisk;
 
-use super::cluster::{close, cluster, open, until};
+use super::cluster::{close, cluster, declared, open, until};
 use super::{ACCOUNTS, Pay, audit, by_tens, pay};
 use crate::deploys::rollouts::build_of;
 use crate::loopback::{Cluster, PATIENCE};
@@ -142,11 +142,8 @@ async fn a_transfer_that_the_survivor_of_a_group_has_missed_is_completed_from_it
     let (nodes, survivor) = tokio::join!(open(&cluster, [1, 2, 3, 5, 6]), open(&cluster, [4]));
     // The survivor is to miss transfers only. A switch or a declaration under way would leave a hole
     // in its log.
-    for node in nodes.iter().chain(&survivor) {
-        build_of(node).await;
-        node.table_ready(super::ACCOUNTS.name()).await.unwrap();
-        node.table_ready(super::discovery::QUEUE.name()).await.unwrap();
-    }
+    join_all(nodes.iter().chain(&survivor).map(build_of)).await;
+    declared(&[&nodes[..], &survivor].concat()).await;
     nodes[0].submit(&pay(10, 20, 1)).await.unwrap();
     assert_eq!(balances(&survivor[0]).await, [(10, -1), (20, 1)]);
     close(survivor).await;

@@ -235,6 +235,12 @@ async fn deploy<P: Part>(deployment: Deployment) -> Vec<Place> {
         let is_accepted = site.start_unless_refused(program::<P>(place)).await.is_ok() && site.ready().await.is_ok();
         if is_accepted && reads::<P>(site.database(), place, refused).await {
             works_in.push(place);
+            // Where a removal looks like a rollback, the field must be kept as it is for one.
+            if P::RELEASE == Removed::RELEASE {
+                site.start_unless_refused(program::<First>(place)).await.unwrap();
+                site.ready().await.unwrap();
+                assert!(reads::<First>(site.database(), place, refused).await);
+            }
         } else {
             assert!(
                 !is_accepted || place == Place::Outside,
@@ -264,7 +270,7 @@ async fn deploy_each(deployment: Deployment) {
     assert_eq!(aliased, [Key, Indexed, Row, NestedEnum, Outside]);
     assert_eq!(reordered, [Indexed, Row, NestedEnum, Outside]);
     assert_eq!(added, [Indexed, Row, NestedEnum, Outside]);
-    assert_eq!(removed, [Indexed]);
+    assert_eq!(removed, [Indexed, Row, NestedEnum]);
     assert_eq!(retyped, [Indexed]);
 }
 

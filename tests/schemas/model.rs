@@ -293,7 +293,8 @@ impl Model {
             .submit(&MIGRATING.putting((), &plain).unwrap())
             .await
             .unwrap();
-        assert!(self.site.deploy(migrating(true)).await.unwrap_err().contains("a bug"));
+        let failure = self.site.deploy(migrating(true)).await.unwrap_err();
+        assert!(failure.contains("a bug"), "{failure}");
         self.site.deploy(plain).await.unwrap();
         self.site.deploy(migrating(false)).await.unwrap();
         self.rows.values_mut().for_each(|facts| facts.seconds += 1);

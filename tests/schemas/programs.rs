@@ -183,7 +183,7 @@ impl Program {
         }
         .unwrap();
         registry.table(self.items().definition(self.extra)).unwrap();
-        registry.table(RUNS).unwrap();
+        registry.table(RUNS).unwrap().table(MIGRATING).unwrap();
         registry
     }
 }

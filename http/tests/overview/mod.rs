@@ -57,7 +57,7 @@ async fn it_has_every_member_table_and_job_but_none_of_their_data() {
             .folder(folder.path())
             .thunks::<(Fill, Remind)>()
     };
-    let database = builder().open().await.unwrap();
+    let database = builder().table(UserWithoutIndex::TABLE).open().await.unwrap();
     database.submit(&fill()).await.unwrap();
     while database.scan(FAILURES.all(), 1).await.unwrap().is_empty() {
         sleep(Duration::from_millis(10)).await;

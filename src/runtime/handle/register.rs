@@ -1,21 +1,26 @@
 //! Registers more thunks while a database runs.
 
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
 use super::database::Plimsoll;
-use super::shared::check_runtime;
+use super::shared::{Shared, check_runtime};
 use crate::runtime::mail::inbox::Event;
 use plimsoll_core::id::NodeId;
 use plimsoll_core::record::Rules;
 use plimsoll_core::thunk::{RegistryError, Thunk};
 use plimsoll_core::transaction::ThunkId;
 use plimsoll_engine::engine::{CodeStatus, ReplicaStatus};
+use plimsoll_protocol::node::Standing;
 
 /// How often to look whether the replicas know of each other's code. A round of frames between them
 /// takes about as long.
 const LOOK_AGAIN: Duration = Duration::from_millis(1);
+
+/// How often to look whether a replica has begun to serve.
+const POLL_FOR_START: Duration = Duration::from_millis(20);
 
 impl Plimsoll {
     /// Registers a thunk while the database runs. From now on this handle and its clones can submit
@@ -46,11 +51,21 @@ impl Plimsoll {
             let thunk = ThunkId::of::<T>();
             let both = async {
                 self.until_known(&thunk).await;
-                self.log_addition(&thunk).await;
+                if self.is_serving().await {
+                    self.log_addition(&thunk).await;
+                } else {
+                    // The first nodes of a cluster must not wait for a majority here.
+                    tokio::spawn(log_addition_later(Arc::downgrade(&self.shared), thunk.clone()));
+                }
             };
             let _ = timeout(self.deadline(), both).await;
         }
         Ok(())
+    }
+
+    async fn is_serving(&self) -> bool {
+        let statuses = self.replicas().await;
+        statuses.iter().any(|status| status.standing == Standing::Serving)
     }
 
     /// Lets the program's thunks schedule this one, from the same record on in every replica.
@@ -83,5 +98,17 @@ impl Plimsoll {
             }
             sleep(LOOK_AGAIN).await;
         }
+    }
+}
+
+/// Logs the addition of a thunk once a replica serves. It keeps no dropped database running.
+async fn log_addition_later(shared: Weak<Shared>, thunk: ThunkId) {
+    while let Some(shared) = shared.upgrade().filter(|shared| !shared.have_all_stopped()) {
+        let database = Plimsoll::new(shared);
+        if database.is_serving().await {
+            return database.log_addition(&thunk).await;
+        }
+        drop(database);
+        sleep(POLL_FOR_START).await;
     }
 }

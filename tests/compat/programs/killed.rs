@@ -22,7 +22,7 @@ const BY_CITY: Table<(String, u64), ()> = Table::new("users.by-city");
 const USERS: IndexedTable<u64, User> = Table::new("users").indexed(|id, user: &User, entries| {
     entries.unique(BY_EMAIL, &user.email, &id);
     entries.add(BY_CITY, (&user.city, id));
-});
+}).declaring(&[BY_EMAIL.index(1), BY_CITY.index(1)]);
 const ACCOUNT_COUNT: u64 = 4;
 
 #[derive(Serialize, Deserialize)]
@@ -130,8 +130,7 @@ async fn read(directory: &Path, groups: u32) -> Result<(), Failure> {
     db.shutdown().await;
 
     // The release has not registered the tables. Doing so describes their rows, which changes the bytes.
-    let users = USERS.declaring(const { &[BY_EMAIL.index(1), BY_CITY.index(1)] });
-    let db = builder(directory, groups).table(ACCOUNTS).table(NOTES).table(users).open().await?;
+    let db = builder(directory, groups).table(ACCOUNTS).table(NOTES).table(USERS).open().await?;
     transact(&db, 2).await?;
     let accounts = db.rows(ReadMode::Strict, ACCOUNTS, Scan::forward(ACCOUNTS.all(), 10)).await?;
     assert!(accounts.len() as u64 == ACCOUNT_COUNT && accounts.iter().map(|(_, held)| held).sum::<i64>() == 4000);

@@ -295,7 +295,10 @@ impl Model {
             .unwrap();
         let failure = self.site.deploy(migrating(true)).await.unwrap_err();
         assert!(failure.contains("a bug"), "{failure}");
-        self.site.deploy(plain).await.unwrap();
+        // There is no way back once a batch has committed.
+        if let Err(refusal) = self.site.deploy(plain).await {
+            assert!(refusal.contains("keep it in the program"), "{refusal}");
+        }
         self.site.deploy(migrating(false)).await.unwrap();
         self.rows.values_mut().for_each(|facts| facts.seconds += 1);
         self.has_migrated = true;

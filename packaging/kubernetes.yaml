@@ -70,6 +70,12 @@ spec:
               pod="${HOSTNAME##*-}"
               mkdir -p /disk/node /run/plimsoll/credentials
               chmod 700 /disk/node
+              if [ -e /genesis/genesis ] && [ ! -e /disk/node/identity ] && [ ! -e /disk/node/genesis ]; then
+                # The genesis comes last, because it marks the directory as complete.
+                for file in /genesis/[!g]* /genesis/genesis; do
+                  [ ! -e "$file" ] || cp "$file" /disk/node/
+                done
+              fi
               cp -f /credentials/*/key.pem /run/plimsoll/credentials/key.pem
               for file in certificate.pem authority.pem revoked.txt; do
                 ln -sf "/credentials/$pod/$file" "/run/plimsoll/credentials/$file"
@@ -77,6 +83,7 @@ spec:
           volumeMounts:
             - { name: disk, mountPath: /disk }
             - { name: run, mountPath: /run/plimsoll }
+            - { name: genesis, mountPath: /genesis, readOnly: true }
             # Only this pod's directory of the volume is mounted.
             - { name: keys, mountPath: /credentials/own, subPathExpr: "$(POD)", readOnly: true }
           env:
@@ -116,6 +123,8 @@ spec:
       volumes:
         - { name: run, emptyDir: { medium: Memory } }
         - { name: tokens, secret: { secretName: plimsoll-tokens } }
+        # Only a cluster with groups needs it, and only until it runs.
+        - { name: genesis, secret: { secretName: plimsoll-groups, optional: true } }
         - name: keys
           projected:
             sources:

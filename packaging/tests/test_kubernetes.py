@@ -1,5 +1,6 @@
 """The manifest, and the manual's commands for it, with real nodes."""
 
+import json
 import re
 import shutil
 import tempfile
@@ -19,6 +20,19 @@ class Schema(unittest.TestCase):
     def test_every_object_is_valid_in_the_oldest_supported_version(self) -> None:
         for document in yaml.safe_load_all((PACKAGING / "kubernetes.yaml").read_text()):
             kubernetes_validate.validate(document, "1.31", strict=True)
+
+
+class Groups(unittest.TestCase):
+    def test_the_pods_begin_with_the_groups_of_their_secret(self) -> None:
+        folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        (folder / "packaging").mkdir()
+        shutil.copy(PACKAGING / "kubernetes.yaml", folder / "packaging")
+        kubelet = Kubelet(folder)
+        self.addCleanup(kubelet.close)
+        create = CREATE.replace("founding", "groups").replace("literal=PLIMSOLL_MEMBERS=1,2,3", "file=data/node-1")
+        kubelet.shell("plimsoll init --nodes 3 --groups 2 --out data\n" + create).check_returncode()
+        listed = kubelet.shell(Cluster.command("group list --json"))
+        self.assertEqual(len(json.loads(listed.stdout)["groups"]), 2)
 
 
 class Cluster(unittest.TestCase):

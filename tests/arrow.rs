@@ -396,6 +396,7 @@ fn the_stored_bytes_are_part_of_the_format() {
         xxhash_rust::xxh3::xxh3_64(value.as_bytes())
     );
     assert_eq!(digest, "448 bytes, ad9d540db4b68916");
+    assert!(arrow::are_bytes_unchanged());
 }
 
 #[test]

@@ -17,7 +17,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::{decode, encode};
 
 /// What version 60.1.0 gives.
-const FINGERPRINT: u64 = 0;
+const FINGERPRINT: u64 = 4_313_711_168_258_502_992;
 
 /// Whether the library reads, combines and writes a sample of each kind of column as expected.
 pub fn are_bytes_unchanged() -> bool {
@@ -55,12 +55,4 @@ fn sample() -> Option<RecordBatch> {
         ("nested", Arc::new(nested)),
     ];
     RecordBatch::try_from_iter(columns).ok()
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_linked_version_writes_the_known_bytes() {
-        assert_eq!(super::fingerprint(), Some(super::FINGERPRINT));
-    }
 }

@@ -30,13 +30,14 @@ pub(crate) const SITE: Site = Site {
 };
 
 /// A node obeys the lines of its standard input, and ends with it.
+// Probation is off here and in the embedded database, since the first calls would outweigh all others.
 pub(crate) async fn serve(own: u32, nodes: u32) -> Fallible {
     let mut db = None::<Plimsoll>;
     while let Some(line) = tokio::task::spawn_blocking(|| std::io::stdin().lines().next()).await? {
         match line?.as_str() {
             "close" => db.take().ok_or("it is not open")?.shutdown().await,
             release @ ("first" | "usual" | "next" | "orders" | "tenants") => {
-                let mut node = SITE.node(own, nodes)?;
+                let mut node = SITE.node(own, nodes)?.evaluate_once();
                 node = match release {
                     "first" | "usual" => node.table(User::TABLE),
                     "tenants" => node.table(PURSES).thunks::<TenantThunks>(),
@@ -108,6 +109,7 @@ impl Ours {
         let db = if self.0.is_empty() {
             let builder = Plimsoll::builder()
                 .folder("db")
+                .evaluate_once()
                 .memory(4 << 30)
                 .table(ACCOUNTS)
                 .thunks::<Thunks>();

@@ -145,7 +145,10 @@ impl Lag {
         }
         let relay = self.relay.filter(|relay| now >= relay.renew_at)?;
         self.relay = None;
-        let is_cut_off = now.since(self.direct_at) >= profile.fetch_after;
+        // An idle coordinator is silent for a whole tick. If that counted, a relay could go on for
+        // ever beside a healthy link, and every record would arrive twice.
+        let silence_max = profile.fetch_after.max(profile.idle_tick * 3 / 2);
+        let is_cut_off = now.since(self.direct_at) >= silence_max;
         is_cut_off.then_some(Ask::Node(relay.from))
     }
 
@@ -290,6 +293,15 @@ mod tests {
         lag.on_relay_asked(node(3), ms(2000), &profile);
         lag.on_direct(ms(2900));
         assert_eq!(lag.on_time(ms(3000), PATIENCE, &profile), None);
+        assert_eq!(lag.wake_at(PATIENCE, &profile), Monotonic::NEVER);
+    }
+
+    #[test]
+    fn a_relay_ends_between_the_ticks_of_an_idle_coordinator() {
+        let (mut lag, profile) = (Lag::default(), Profile::lan());
+        lag.on_relay_asked(node(3), ms(1000), &profile);
+        lag.on_direct(ms(1401));
+        assert_eq!(lag.on_time(ms(1500), PATIENCE, &profile), None);
         assert_eq!(lag.wake_at(PATIENCE, &profile), Monotonic::NEVER);
     }
 

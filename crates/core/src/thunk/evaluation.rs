@@ -49,6 +49,8 @@ pub struct Evaluation<'a> {
     pub(crate) is_marked: bool,
     /// What the program may use; `None` for Plimsoll's own thunks, and before level 7.
     pub(crate) manifest: Option<&'a Manifest>,
+    /// The table that was last found in the manifest.
+    registered: &'static str,
     locks: Option<Box<locks::Locks>>,
     /// The scope of the client that has scheduled this job, or enqueued this action.
     inherited: Option<scope::Scope>,
@@ -104,6 +106,7 @@ impl<'a> Evaluation<'a> {
             rules: invocation.rules,
             is_marked: invocation.is_marked,
             manifest: None,
+            registered: "",
             locks: None,
             inherited: None,
             keeps_books: false,

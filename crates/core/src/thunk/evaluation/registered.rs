@@ -11,21 +11,34 @@ use crate::transaction::{Abort, ThunkId};
 
 impl Evaluation<'_> {
     /// Fails unless the program may read the table or index with this name.
+    #[inline]
     pub(crate) fn check_readable(&mut self, table: &'static str) -> Result<(), Abort> {
-        match self.manifest {
-            Some(manifest) if !has(&manifest.tables, table) && !manifest.indexes.contains_key(table) => {
-                self.refuse_table(table)
-            }
-            _ => Ok(()),
+        if self.is_registered(table) || self.manifest.is_some_and(|all| all.indexes.contains_key(table)) {
+            return Ok(());
         }
+        self.refuse_table(table)
     }
 
     /// Fails unless the program may write the table with this name.
+    #[inline]
     pub(crate) fn check_writable(&mut self, table: &'static str) -> Result<(), Abort> {
-        match self.manifest {
-            Some(manifest) if !has(&manifest.tables, table) => self.refuse_table(table),
-            _ => Ok(()),
+        if self.is_registered(table) {
+            return Ok(());
         }
+        self.refuse_table(table)
+    }
+
+    #[inline]
+    fn is_registered(&mut self, table: &'static str) -> bool {
+        std::ptr::eq(self.registered, table) || self.find_in_manifest(table)
+    }
+
+    fn find_in_manifest(&mut self, table: &'static str) -> bool {
+        let is_found = self.manifest.is_none_or(|manifest| has(&manifest.tables, table));
+        if is_found {
+            self.registered = table;
+        }
+        is_found
     }
 
     #[cold]

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use plimsoll_core::record::{Rules, Seed};
 use plimsoll_core::thunk::Registry;
-use plimsoll_core::thunk::job::MAINTENANCE_PREFIX;
 use plimsoll_core::transaction::{Abort, Outcome, ThunkId, Transaction};
 use plimsoll_protocol::Reply;
 
@@ -38,7 +37,7 @@ struct Conduct {
     calls: u64,
     /// Whether a call has aborted because its runs differed.
     has_differed: bool,
-    /// Whether a record has lacked a seed. This node need not have evaluated that.
+    /// Whether a run has drawn random numbers here, or a record has lacked a seed anywhere.
     draws: bool,
 }
 
@@ -55,15 +54,14 @@ impl Probation {
     /// Adds to the header of a stamped call what it needs.
     pub(crate) fn stamp(&mut self, registry: &Registry, transaction: &mut Transaction) {
         let call = &transaction.call;
-        if transaction.header.rules < Rules::Level7 || !call.is_of_program() && !call.is_switch() {
+        if transaction.header.rules < Rules::Level7 {
             return;
-        }
-        // These may run the steps of migrations, which their declaration has rehearsed.
-        if call.is_switch() || call.thunk.name.starts_with(MAINTENANCE_PREFIX) {
-            return self.seed(transaction);
         }
         let conduct = match self.thunks.get_mut(&call.thunk) {
             Some(conduct) => conduct,
+            None if !call.is_of_program() && !call.is_switch() => return,
+            // These may run the steps of migrations, which their declaration has rehearsed.
+            None if call.is_maintenance() => return self.seed(transaction),
             None => self.thunks.entry(call.thunk.clone()).or_default(),
         };
         conduct.calls += 1;
@@ -71,7 +69,12 @@ impl Probation {
         if registry.has_probation() && (is_new || conduct.has_differed || conduct.calls % SAMPLED_ONE_IN == 0) {
             transaction.header.repetitions = runs(registry.mean_time(&call.thunk), conduct.has_differed) - 1;
         }
-        if is_new || conduct.draws || registry.has_drawn(&call.thunk) {
+        // A record that lacks its seed is issued again, so a thunk that has long drawn nothing is
+        // looked up only now and then.
+        if !conduct.draws && (conduct.calls <= 2 * FIRST_CALLS || conduct.calls % FIRST_CALLS == 0) {
+            conduct.draws = registry.has_drawn(&call.thunk);
+        }
+        if is_new || conduct.draws {
             self.seed(transaction);
         }
     }

@@ -53,7 +53,7 @@ impl Lookup {
             return Ok(self);
         };
         let is_awaited = catalog::is_awaited(evaluation, self.table, &self.index);
-        // A call may come before the first switch, or before the declaration that follows a restore.
+        // A call may precede the first switch, or the declaration that follows a restore.
         let is_registered = evaluation
             .manifest
             .is_some_and(|all| all.indexes.contains_key(&*self.index));

@@ -21,9 +21,11 @@ use plimsoll::table::IndexedTable;
 type Failure = Box<dyn std::error::Error>;
 
 pub const BY_LENGTH: Table<(u64, u64), ()> = Table::new("lists.by-length");
-pub const LISTS: IndexedTable<u64, Vec<u64>> = Table::new("lists").indexed(|key, list: &Vec<u64>, entries| {
-    entries.add(BY_LENGTH, (list.len() as u64, key));
-});
+pub const LISTS: IndexedTable<u64, Vec<u64>> = Table::new("lists")
+    .indexed(|key, list: &Vec<u64>, entries| {
+        entries.add(BY_LENGTH, (list.len() as u64, key));
+    })
+    .declaring(&[BY_LENGTH.index(1)]);
 const PLAIN: Table<u64, Vec<u64>> = Table::new("plain");
 
 /// Clients use a few lists at a time, and move on before these get long.
@@ -148,13 +150,10 @@ async fn main() -> Result<(), Failure> {
                     builder.peer(node, address.parse()?)
                 };
             }
-            // Earlier releases use the tables without registering them.
-            #[cfg(not(any(level_2, level_3, level_4, level_5, level_6)))]
-            let builder = builder
-                .table(PLAIN)
-                .table(LISTS.declaring(const { &[BY_LENGTH.index(1)] }));
             let db = builder
                 .folder(directory.join(format!("data-{own}")))
+                .table(PLAIN)
+                .table(LISTS)
                 .thunks::<(Declared, Found, Last)>()
                 .open()
                 .await?;

@@ -3,6 +3,7 @@
 //! Every transaction that writes a row reads some of them. They seldom change, so they are not
 //! among the hot rows, and often they do not exist: each read would ask all layers and sorted runs.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ahash::RandomState;
@@ -24,6 +25,8 @@ pub(super) struct CatalogRows {
     rows: Mutex<Rows>,
     /// All snapshots from this one on see the same rows.
     since: Option<Timestamp>,
+    /// Whether the row of unfinished deletions is known to be absent, as it nearly always is.
+    has_no_deletions: AtomicBool,
 }
 
 /// Whether this is the key of such a list, or of a group's copy of one.
@@ -45,6 +48,12 @@ impl CatalogRows {
         is_listed(key) && Some(at) >= self.since
     }
 
+    /// Whether `key` is the row of unfinished deletions, which every write reads, and is absent.
+    #[inline(always)]
+    pub(super) fn is_absent(&self, key: &Key, at: Timestamp) -> bool {
+        key.as_bytes() == DELETIONS && self.has_no_deletions.load(Ordering::Relaxed) && Some(at) >= self.since
+    }
+
     #[inline]
     pub(super) fn get(&self, key: &Key) -> Option<Option<Versioned>> {
         let rows = self.rows();
@@ -58,6 +67,9 @@ impl CatalogRows {
 
     /// Keeps the result of a read that has not failed.
     pub(super) fn keep(&self, key: &Key, found: Option<Versioned>) {
+        if key.as_bytes() == DELETIONS && found.is_none() {
+            self.has_no_deletions.store(true, Ordering::Relaxed);
+        }
         let mut rows = self.rows();
         if rows.len() == ROWS_MAX {
             rows.clear();
@@ -69,12 +81,14 @@ impl CatalogRows {
     pub(super) fn forget_row(&mut self, key: &Key, at: Timestamp) {
         self.since = self.since.max(Some(at));
         self.rows().swap_remove(key);
+        *self.has_no_deletions.get_mut() &= key.as_bytes() != DELETIONS;
     }
 
     /// Forgets all rows, because any of them may have changed up to `at`.
     pub(super) fn forget(&mut self, at: Option<Timestamp>) {
         self.since = self.since.max(at);
         self.rows().clear();
+        *self.has_no_deletions.get_mut() = false;
     }
 
     fn rows(&self) -> MutexGuard<'_, Rows> {

@@ -536,6 +536,9 @@ impl History for DiskVersions {
 
 impl Versions for DiskVersions {
     fn get(&self, key: &Key, at: Timestamp) -> Option<Versioned> {
+        if self.catalog.is_absent(key, at) {
+            return None;
+        }
         if !self.catalog.serves(key, at) {
             return self.search(key, at);
         }

@@ -25,7 +25,10 @@ const RUNS_MAX: u8 = 32;
 
 #[derive(Debug)]
 pub(crate) struct Probation {
-    thunks: BTreeMap<ThunkId, Conduct>,
+    thunks: Vec<(ThunkId, Conduct)>,
+    /// The index of each in `thunks`, and that of the last one, which is often called again.
+    indexes: BTreeMap<ThunkId, usize>,
+    last: usize,
     /// The key from which this process derives seeds, and how many it has derived.
     pub(crate) secret: Seed,
     seeds: u64,
@@ -45,7 +48,9 @@ impl Probation {
     /// Until it gets a real secret, its seeds follow from this number.
     pub(crate) fn new(number: u64) -> Self {
         Self {
-            thunks: BTreeMap::new(),
+            thunks: Vec::new(),
+            indexes: BTreeMap::new(),
+            last: 0,
             secret: Seed(u128::from(number).to_le_bytes()),
             seeds: 0,
         }
@@ -57,13 +62,20 @@ impl Probation {
         if transaction.header.rules < Rules::Level7 {
             return;
         }
-        let conduct = match self.thunks.get_mut(&call.thunk) {
-            Some(conduct) => conduct,
-            None if !call.is_of_program() && !call.is_switch() => return,
-            // These may run the steps of migrations, which their declaration has rehearsed.
-            None if call.is_maintenance() => return self.seed(transaction),
-            None => self.thunks.entry(call.thunk.clone()).or_default(),
-        };
+        if self.thunks.get(self.last).is_none_or(|(last, _)| !last.is(&call.thunk)) {
+            self.last = match self.indexes.get(&call.thunk) {
+                Some(index) => *index,
+                None if !call.is_of_program() && !call.is_switch() => return,
+                // These may run the steps of migrations, which their declaration has rehearsed.
+                None if call.is_maintenance() => return self.seed(transaction),
+                None => {
+                    self.indexes.insert(call.thunk.clone(), self.thunks.len());
+                    self.thunks.push((call.thunk.clone(), Conduct::default()));
+                    self.thunks.len() - 1
+                }
+            };
+        }
+        let (_, conduct) = &mut self.thunks[self.last];
         conduct.calls += 1;
         let is_new = conduct.calls <= FIRST_CALLS;
         if registry.has_probation() && (is_new || conduct.has_differed || conduct.calls % SAMPLED_ONE_IN == 0) {
@@ -97,13 +109,13 @@ impl Probation {
         // A thunk can make up any abort, so only those that were called have an entry.
         match &settlement.outcome {
             Outcome::Aborted(Abort::NotDeterministic { thunk, .. }) => {
-                if let Some(conduct) = self.thunks.get_mut(thunk) {
-                    conduct.has_differed = true;
+                if let Some(index) = self.indexes.get(thunk) {
+                    self.thunks[*index].1.has_differed = true;
                 }
             }
             Outcome::Aborted(Abort::Unseeded { thunk }) => {
-                if let Some(conduct) = self.thunks.get_mut(thunk) {
-                    conduct.draws = true;
+                if let Some(index) = self.indexes.get(thunk) {
+                    self.thunks[*index].1.draws = true;
                 }
             }
             _ => {}

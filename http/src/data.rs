@@ -61,7 +61,7 @@ pub(crate) async fn get(
     let mut typed = Typed::default();
     let key = match &table {
         Some(table) => {
-            typed = Typed::of(&database).await;
+            typed = Typed::for_clients(&database).await;
             typed.key(&database, table, &key).await?.map_err(Problem::bad)?
         }
         None => key_in_path(Form { hex, number }, &key)?,

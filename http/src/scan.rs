@@ -102,7 +102,7 @@ pub(crate) async fn scan(
         return Err(Problem::bad(format!("`limit` must be from 1 to {LIMIT_MAX}")));
     }
     let mut typed = match table {
-        Some(_) => Some(Typed::of(&database).await),
+        Some(_) => Some(Typed::for_clients(&database).await),
         None => None,
     };
     let snapshot = database.snapshot(read_mode(how.as_deref())?).await?;

@@ -52,6 +52,13 @@ impl Typed {
         typed
     }
 
+    /// The same for the HTTP API, where a [`Number`] is its eight bytes, as generated clients expect.
+    pub(crate) async fn for_clients(database: &Plimsoll) -> Self {
+        let mut typed = Self::of(database).await;
+        typed.of_numbers.clear();
+        typed
+    }
+
     /// Knows the table of a feed, whose consumer need not be allowed to read the catalog.
     pub(crate) fn of_feed(registry: &Registry, name: &FeedName) -> Self {
         Self {

@@ -69,7 +69,7 @@ pub(crate) async fn watch(
     } = parameters;
     let form = Form { hex, number };
     let mut typed = match table {
-        Some(_) => Some(Typed::of(&database).await),
+        Some(_) => Some(Typed::for_clients(&database).await),
         None => None,
     };
     let mut watch = database.watch(

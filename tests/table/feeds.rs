@@ -399,7 +399,33 @@ async fn a_feed_starts_over_after_a_rebuild() {
     assert_eq!((sink.catch_up(&database).await.len(), sink.starts), (4, 2));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_feed_starts_over_when_an_older_file_copy_is_put_back() {
+    let (folder, mut sink) = (tempfile::tempdir().unwrap(), Sink::default());
+    let [live, copy] = ["live", "copy"].map(|name| folder.path().join(name));
+    let database = notes().folder(&live).open().await.unwrap();
+    database.submit(&note(0..3, "a", false)).await.unwrap();
+    sink.take(&mut sink.open(&database).await, false).await;
+    database.submit(&note(3..4, "b", false)).await.unwrap();
+    assert_eq!((sink.catch_up(&database).await, sink.starts), (vec![3], 1));
+    database.shutdown().await;
+    let copied = std::process::Command::new("cp").arg("-R").args([&live, &copy]).status();
+    assert!(copied.unwrap().success());
+
+    let database = notes().folder(&live).open().await.unwrap();
+    database.submit(&note(4..5, "undone", false)).await.unwrap();
+    sink.take(&mut sink.open(&database).await, false).await;
+    assert!(sink.rows.contains_key(&4) && sink.starts == 1);
+    database.shutdown().await;
+
+    let database = notes().folder(&copy).open().await.unwrap();
+    // A consumer that ends before it stores anything must not make the mark valid.
+    drop(timeout(PATIENCE, sink.open(&database).await.next()).await.unwrap().unwrap());
+    assert_eq!((sink.catch_up(&database).await, sink.starts), (vec![0, 1, 2, 3], 2));
+}
+
 super::also_with_groups!(
+    a_feed_starts_over_when_an_older_file_copy_is_put_back,
     a_feed_starts_over_after_a_rebuild,
     a_copy_survives_random_writes_crashes_of_its_consumer_and_restarts,
     a_consumer_that_was_away_gets_each_changed_row_once_and_nothing_of_an_index_build,

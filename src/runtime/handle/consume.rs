@@ -181,6 +181,7 @@ impl Plimsoll {
 fn poll<'a>(database: &'a Plimsoll, consumer: &'a mut Consumer) -> Compiled<'a, Result<Option<RawBatch>, FeedError>> {
     Box::pin(async move {
         check_runtime().map_err(ReadError::from)?;
+        consumer.confirms_batches = database.shared.network.is_none();
         let mut step = consumer.look();
         loop {
             step = match step {

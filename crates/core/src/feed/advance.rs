@@ -33,6 +33,10 @@ pub enum Command {
         batch: BatchId,
         upto: Progress,
     },
+    /// Only sets the time of the consumer's last transaction, if the feed has this generation.
+    Confirm {
+        generation: u64,
+    },
 }
 
 /// What an [`Advance`] has found.
@@ -56,7 +60,7 @@ impl Advance {
     pub(super) fn order(&self) -> fn(Tracker) -> TrackerOrder {
         match self.command {
             Command::Begin { .. } => TrackerOrder::Begin,
-            Command::Acknowledge { .. } => TrackerOrder::Renew,
+            Command::Acknowledge { .. } | Command::Confirm { .. } => TrackerOrder::Renew,
         }
     }
 
@@ -95,7 +99,10 @@ impl Advance {
                 })
             }
             (Command::Acknowledge { .. }, Some(state)) if state.acknowledged.is_some() => Err(Advanced::Superseded),
-            (Command::Acknowledge { .. }, _) => Err(Advanced::Outdated),
+            (Command::Confirm { generation }, Some(state)) if generation == state.generation => {
+                Ok(FeedState { renewed, ..state })
+            }
+            (Command::Acknowledge { .. } | Command::Confirm { .. }, _) => Err(Advanced::Outdated),
         }
     }
 }

@@ -102,6 +102,8 @@ pub struct MarkParts {
     /// The last row of a walk over the table, until that is complete.
     pub copied: Option<Key>,
     pub sink: SinkHistory,
+    /// Whether the feed's state was renewed after the batch's snapshot, and before its delivery.
+    pub is_confirmed: bool,
 }
 
 /// What the marks of one sink pass on to each other.
@@ -121,6 +123,7 @@ type Content = (BatchId, u8, Progress, Option<Key>);
 enum Note {
     PartialReader(u64),
     StartedOverAt(u64),
+    Confirmed,
 }
 
 impl MarkParts {
@@ -128,6 +131,9 @@ impl MarkParts {
         let content: Content = (self.batch, self.groups, self.upto, self.copied.clone());
         let mut notes = Vec::from_iter(self.sink.partial_reader.map(Note::PartialReader));
         notes.extend(self.sink.started_over_at.map(Note::StartedOverAt));
+        if self.is_confirmed {
+            notes.push(Note::Confirmed);
+        }
         if notes.is_empty() {
             encoded(&content)
         } else {
@@ -139,10 +145,12 @@ impl MarkParts {
         let noted: Option<(Content, Vec<Note>)> = decoded(bytes);
         let ((batch, groups, upto, copied), notes) = noted.or_else(|| Some((decoded(bytes)?, Vec::new())))?;
         let mut sink = SinkHistory::default();
+        let mut is_confirmed = false;
         for note in notes {
             match note {
                 Note::PartialReader(outline) => sink.partial_reader = Some(outline),
                 Note::StartedOverAt(position) => sink.started_over_at = Some(position),
+                Note::Confirmed => is_confirmed = true,
             }
         }
         Some(Self {
@@ -151,6 +159,7 @@ impl MarkParts {
             upto,
             copied,
             sink,
+            is_confirmed,
         })
     }
 }

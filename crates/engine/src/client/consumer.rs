@@ -82,6 +82,8 @@ enum Asked {
     Rows(FeedState, Vec<(Key, Progress)>),
     Advance(Command),
     Renewal,
+    /// This batch is delivered once it is confirmed.
+    Confirmation(RawBatch),
 }
 
 /// One consumer of one feed.
@@ -97,6 +99,9 @@ pub struct Consumer {
     pub rows_max: usize,
     /// The outline of the type as which it reads the rows; `None` if it takes all their fields.
     pub reader: Option<u64>,
+    /// Whether it confirms each batch by a transaction before it delivers it. That reveals an older
+    /// copy of the database, which has no peers to notice if it is embedded.
+    pub confirms_batches: bool,
     /// What the mark of the next batch says of the sink.
     sink: SinkHistory,
     /// The feed as it was last seen, which says what to read.
@@ -117,6 +122,7 @@ impl Consumer {
             is_established: false,
             rows_max: FEED_BATCH_ROWS_MAX,
             reader: None,
+            confirms_batches: false,
             sink: SinkHistory::default(),
             known: None,
             rival: None,
@@ -185,22 +191,6 @@ impl Consumer {
 
     /// Takes the page of a [`Step::Read`].
     pub fn on_page(&mut self, (at, found, end): (Hlc, Answer, Option<PageEnd>), now: Hlc) -> Step {
-        let sink = self.sink;
-        let deliver = |state: FeedState, rows, upto, copied| {
-            let batch = BatchId {
-                generation: state.generation,
-                position: state.next_position(),
-                snapshot: at,
-            };
-            let mark = FeedMark(MarkParts {
-                batch,
-                groups: state.groups,
-                upto,
-                copied,
-                sink,
-            });
-            Step::Deliver(RawBatch { rows, mark })
-        };
         match std::mem::replace(&mut self.asked, Asked::Look) {
             Asked::Glance if end == Some(PageEnd::default()) => self.look(),
             // Only a strict read shows that there is nothing more.
@@ -221,7 +211,7 @@ impl Consumer {
                 );
                 let last = rows.last().filter(|_| end.is_some() || rows.len() == self.rows_max);
                 let copied = last.map(|(key, _)| key.clone());
-                deliver(state, rows, state.progress, copied)
+                self.deliver(state, at, rows, state.progress, copied)
             }
             Asked::Rows(state, mut marked) => {
                 marked.truncate(found.keys.len());
@@ -229,16 +219,47 @@ impl Consumer {
                 let values = found.keys.into_iter().map(|row| Some(row?.value));
                 let mut rows = Vec::from_iter(marked.into_iter().map(|(key, _)| key).zip(values));
                 rows.sort_unstable();
-                deliver(state, rows, upto, None)
+                self.deliver(state, at, rows, upto, None)
             }
-            Asked::Advance(_) | Asked::Renewal => unreachable!("no read was asked for"),
+            Asked::Advance(_) | Asked::Renewal | Asked::Confirmation(_) => unreachable!("no read was asked for"),
         }
+    }
+
+    fn deliver(
+        &mut self,
+        state: FeedState,
+        snapshot: Hlc,
+        rows: Vec<(Key, Option<Value>)>,
+        upto: Progress,
+        copied: Option<Key>,
+    ) -> Step {
+        let generation = state.generation;
+        let mark = FeedMark(MarkParts {
+            batch: BatchId {
+                generation,
+                position: state.next_position(),
+                snapshot,
+            },
+            groups: state.groups,
+            upto,
+            copied,
+            sink: self.sink,
+            is_confirmed: self.confirms_batches,
+        });
+        let batch = RawBatch { rows, mark };
+        if !self.confirms_batches {
+            return Step::Deliver(batch);
+        }
+        let confirmation = self.advance(state.groups, Command::Confirm { generation });
+        self.asked = Asked::Confirmation(batch);
+        Step::Submit(confirmation)
     }
 
     /// Takes the output of a [`Step::Submit`].
     pub fn on_advanced(&mut self, advanced: Advanced) -> Step {
-        match (&self.asked, advanced) {
-            (Asked::Advance(command), Advanced::Groups(groups)) => Step::Submit(self.advance(groups, *command)),
+        match (std::mem::replace(&mut self.asked, Asked::Look), advanced) {
+            (Asked::Advance(command), Advanced::Groups(groups)) => Step::Submit(self.advance(groups, command)),
+            (Asked::Confirmation(batch), Advanced::Done) => Step::Deliver(batch),
             (Asked::Renewal, _) => Step::Idle,
             _ => self.look(),
         }
@@ -275,6 +296,12 @@ impl Consumer {
         let rows = range_of(&self.name.table);
         self.sink = SinkHistory::default();
         match (self.mark.clone(), state.acknowledged) {
+            // The confirmation is missing, so this is a copy of the database from before the batch,
+            // and the sink may hold writes that are undone. Only a new generation keeps a later
+            // transaction of this consumer from making the mark look valid.
+            (Some(mark), _) if mark.is_confirmed && state.awaits(mark.batch) && state.renewed < mark.batch.snapshot => {
+                self.start_over(state)
+            }
             (Some(MarkParts { batch, upto, .. }), _) if state.awaits(batch) => {
                 Step::Submit(self.advance(state.groups, Command::Acknowledge { batch, upto }))
             }

@@ -14,8 +14,7 @@ use plimsoll_core::id::NodeId;
 use plimsoll_core::time::Monotonic;
 use plimsoll_protocol::{Doubt, ReadMode, Refusal};
 
-/// The longest pause between rounds. It applies to reads for whose answer the replicas have no
-/// room.
+/// The longest pause between rounds. It applies while the replicas lack the capacity for the call.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// How long to wait for the replicas that owe an answer, before the others are asked again.
@@ -111,7 +110,7 @@ pub struct Race {
     doubt: Option<Option<Doubt>>,
     /// The refusal that has ended the last round.
     refusal: Option<Refusal>,
-    /// The next pause of a read that finds no room.
+    /// The next pause of a call for which the replicas lack the capacity.
     backoff: Duration,
     /// The members of the transaction's home group, if that is known.
     home: Vec<NodeId>,
@@ -469,7 +468,7 @@ impl Race {
                 Err(Failure::Unreadable(error))
             }
             (None, _) if round.stopped == router.count() => Err(self.failure()),
-            _ if has_no_room || matches!(self.refusal, Some(Refusal::IndexBuilding { .. })) => {
+            _ if has_no_room || matches!(self.refusal, Some(Refusal::IndexBuilding { .. } | Refusal::Overloaded { .. })) => {
                 let next = PAUSE_MAX.min(2 * self.backoff);
                 Ok(std::mem::replace(&mut self.backoff, next))
             }
@@ -479,6 +478,11 @@ impl Race {
 
     /// Whether the race waits for this refusal to pass.
     fn waits_for(&self, refusal: &Refusal, now: Monotonic) -> bool {
+        if self.doubt.is_some() && matches!(refusal, Refusal::Overloaded { .. }) {
+            // Giving up would shed no load, because the transaction may be in the log already. It
+            // would only leave the caller without the outcome.
+            return true;
+        }
         let is_not_ready = matches!(refusal, Refusal::Behind { .. } | Refusal::NotMember { .. });
         let has_waited = self.impatient_from.is_some_and(|from| now.since(from) >= IMPATIENCE);
         is_passing(refusal) && !(is_not_ready && self.question.is_impatient && has_waited)

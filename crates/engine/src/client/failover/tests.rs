@@ -269,3 +269,29 @@ fn a_node_that_shuts_down_ends_no_call_whichever_node_is_asked_last() {
         assert!(matches!(call.next(router, ms(200)), Next::Ask(_)));
     }
 }
+
+#[test]
+fn overload_ends_a_transaction_at_once_unless_its_outcome_is_in_doubt() {
+    let overloaded = Refusal::overloaded("transactions wait", 1);
+    for (first, failure, ends) in [
+        (Miss::Refused(overloaded.clone()), Failure::Refused(overloaded.clone()), ms(0)),
+        (Miss::Unknown(None), Failure::Unknown(None), ms(2_000)),
+    ] {
+        let router = &mut Router::new(Reach::Network, NODES);
+        let mut call = race(Kind::Transaction, ms(0));
+        let (mut first, mut now, mut asked) = (Some(first), ms(0), 0);
+        let ended = loop {
+            match call.next(router, now) {
+                Next::Ask(place) => {
+                    asked += 1;
+                    let miss = first.take().unwrap_or(Miss::Refused(overloaded.clone()));
+                    call.on_miss(router, (place, miss), now);
+                }
+                Next::Wait => now = call.wake_at(),
+                Next::Fail(failure) => break failure,
+            }
+        };
+        assert_eq!((ended, now), (failure, ends));
+        assert!(asked < 100, "the pauses do not grow: {asked} attempts");
+    }
+}

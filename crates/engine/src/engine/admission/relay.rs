@@ -14,6 +14,7 @@ use crate::engine::messages::{Effect, Relayed};
 use crate::engine::quota::gate::Ticket;
 use plimsoll_core::id::{GroupId, NodeId, RequestId};
 use plimsoll_core::time::Monotonic;
+use plimsoll_core::transaction::Outcome;
 use plimsoll_protocol::host::HostInput;
 use plimsoll_protocol::{Doubt, Input, Query, ReadMode, Refusal, Reply};
 
@@ -81,16 +82,23 @@ impl<C: Caller> Relay<C> {
         (caller, ticket, relayed): (C, Option<Ticket>, Relayed),
         now: Monotonic,
     ) -> Option<Effect<C>> {
-        let held = Held {
+        let mut held = Held {
             caller,
             ticket,
             answer: answer_of(relayed, cx.id()),
             deadline: now.plus(CATCH_UP_MAX),
         };
-        let mode = match &held.answer {
-            Answer::Settled(settlement, _) => ReadMode::After(settlement.record),
-            _ => return Some(held.release()),
+        let Answer::Settled(settlement, _) = &held.answer else {
+            return Some(held.release());
         };
+        if let Some(ticket) = &mut held.ticket {
+            // The member that evaluated the call has charged its price to this node's share there.
+            // The client's share here must still learn of the end, or each of its calls would count
+            // as the first of its thunk, of which only one may be open.
+            let is_committed = matches!(settlement.outcome, Outcome::Committed(_));
+            ticket.end((0, is_committed), 0, now);
+        }
+        let mode = ReadMode::After(settlement.record);
         let (request, query) = (callers.wait(cx, Waiting::CatchUp), Query::default());
         cx.inputs.push(HostInput::Node(Input::Read { request, mode, query }));
         self.held.insert(request, held);

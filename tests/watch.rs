@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use plimsoll::Plimsoll;
 use plimsoll::Refusal;
 use plimsoll::key::{Key, KeyRange, Value};
-use plimsoll::limits::VERSION_RETENTION;
+use plimsoll::limits::{REMOTE_WATCHES_MAX, VERSION_RETENTION};
 use plimsoll::query::{Query, ReadMode, Scan};
 use plimsoll::runtime::{Batch, DryRunError, Watch, WatchError};
 use plimsoll::thunk::{CompareAndSet, Delete, Increment, Put};
@@ -14,6 +15,8 @@ use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Abort;
 use plimsoll_engine::executor::KeyChange;
 use tokio::time::{sleep, timeout};
+
+use crate::loopback::Cluster;
 
 /// Longer than anything here takes, on a machine that has other things to do.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -443,4 +446,35 @@ async fn a_watch_begins_where_it_was_made() {
         let late = database.submit(&put("price", "late")).await.expect("it commits");
         assert_eq!(next(&mut watch).await.changes[0].timestamp, late.timestamp, "{round}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_remote_handle_refuses_a_watch_beyond_its_limit_before_that_begins() {
+    let cluster = Cluster::begun("many-watches", 1, 1, Plimsoll::cluster());
+    let (node, client) = (cluster.open(1).await, cluster.client(&[1]).await);
+    let before = client.submit(&put("other", "0")).await.unwrap().timestamp;
+    let watch = || client.watch(KeyRange::prefix("watched".into())).after(before);
+    let mut watches = Vec::from_iter((0..REMOTE_WATCHES_MAX).map(|_| watch()));
+    for watch in &mut watches {
+        watch.begin().await.unwrap();
+    }
+    let refused = watch().next().await;
+    assert!(
+        matches!(
+            refused,
+            Err(WatchError::Refused(Refusal::Overloaded {
+                limit: REMOTE_WATCHES_MAX,
+                ..
+            }))
+        ),
+        "{refused:?}"
+    );
+
+    let write = put("watched", "1");
+    let (batches, written) = tokio::join!(join_all(watches.iter_mut().map(next)), client.submit(&write));
+    let written = written.unwrap().timestamp;
+    assert!(batches.iter().all(|batch| batch.changes[0].timestamp == written));
+    watches.pop();
+    assert_eq!(next(&mut watch()).await.changes[0].timestamp, written);
+    node.shutdown().await;
 }

@@ -391,3 +391,17 @@ async fn a_thunk_that_stays_with_its_tenant_needs_no_dry_run_and_may_still_leave
     );
     close(nodes).await;
 }
+
+/// That is more tables than a transaction may make round trips to a group, or could pay for.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_build_with_two_thousand_new_tables_becomes_active() {
+    let cluster = Cluster::begun("many-tables", 1, 1, Plimsoll::cluster().groups(2).replicas(1));
+    let mut builder = cluster.node(1, cluster.credentials(Some(1))).deadline(PATIENCE);
+    for number in 0..2_000 {
+        builder = builder.table(Table::<u32, String>::new(format!("table-{number}").leak()));
+    }
+    let node = builder.open().await.unwrap();
+    crate::deploys::rollouts::build_of(&node).await;
+    node.table_ready("table-1999").await.unwrap();
+    node.shutdown().await;
+}

@@ -420,7 +420,12 @@ async fn a_feed_starts_over_when_an_older_file_copy_is_put_back() {
 
     let database = notes().folder(&copy).open().await.unwrap();
     // A consumer that ends before it stores anything must not make the mark valid.
-    drop(timeout(PATIENCE, sink.open(&database).await.next()).await.unwrap().unwrap());
+    drop(
+        timeout(PATIENCE, sink.open(&database).await.next())
+            .await
+            .unwrap()
+            .unwrap(),
+    );
     assert_eq!((sink.catch_up(&database).await, sink.starts), (vec![0, 1, 2, 3], 2));
 }
 

@@ -258,6 +258,10 @@ pub const CHANGES_WALKS_MAX: usize = 4;
 /// forgets the oldest walk, and makes it again when needed.
 pub const CHANGES_BACKLOGS_MAX: usize = 4;
 
+/// Watches of a handle without a replica in its process. Each holds one of the 1,024 requests that
+/// a connection may have in flight. Beyond: a further one is refused before it begins.
+pub const REMOTE_WATCHES_MAX: usize = 1_000;
+
 /// Watches that wait at a replica for changes. Beyond: a watch is told at once that there is
 /// nothing new, and asks again.
 pub const WATCHES_WAITING_MAX: usize = 1_024;

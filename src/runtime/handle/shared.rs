@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use plimsoll_engine::client::quorum_read::Witnesses;
 use plimsoll_protocol::node::witness::Testimony;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
 
@@ -25,6 +25,7 @@ use crate::runtime::remote::replica::Remote;
 use crate::runtime::time::wall;
 use plimsoll_core::groups::{GroupId, Layout};
 use plimsoll_core::id::NodeId;
+use plimsoll_core::limits::REMOTE_WATCHES_MAX;
 use plimsoll_core::time::{Hlc, Monotonic, Timestamp};
 use plimsoll_engine::client::failover::{Reach, Router};
 use plimsoll_engine::engine::{Budget, Gate, LocalReader};
@@ -119,6 +120,8 @@ pub(crate) struct Shared {
     pub(super) testimonies: Together<NodeId, (Monotonic, Option<Testimony>)>,
     witnesses: Mutex<Witnesses>,
     pub(super) live: Arc<Subscribed>,
+    /// Each watch that has begun holds a permit, unless this process has a replica.
+    pub(super) watches: Arc<Semaphore>,
     /// The newest timestamp that any answer has named, in milliseconds since the Unix epoch.
     newest_ms: AtomicU64,
     /// By how many milliseconds this machine's clock was last found ahead of a database elsewhere.
@@ -185,6 +188,7 @@ impl Shared {
             testimonies: Together::default(),
             witnesses: Mutex::default(),
             live: Arc::default(),
+            watches: Arc::new(Semaphore::new(REMOTE_WATCHES_MAX)),
             newest_ms: AtomicU64::new(0),
             ahead_ms: AtomicI64::new(0),
             answered: AtomicU64::new(0),

@@ -6,9 +6,11 @@
 //! place. The replica's half is in the engine, and the changes come from
 //! [`executor`](plimsoll_engine::executor).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{Stream, try_unfold};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Compiled;
@@ -18,7 +20,7 @@ use super::shared::check_runtime;
 use super::snapshot::{Entries, Snapshot};
 use crate::runtime::mail::calls::{Calls, NotTaken};
 use plimsoll_core::key::{Key, KeyRange};
-use plimsoll_core::limits::{CHANGES_MAX, VERSION_RETENTION};
+use plimsoll_core::limits::{CHANGES_MAX, REMOTE_WATCHES_MAX, VERSION_RETENTION};
 use plimsoll_engine::client::failover::{PAUSE, is_passing, keep};
 use plimsoll_engine::engine::{Answer, Call, LocalReader};
 use plimsoll_engine::executor::{Changes, ChangesQuery, KeyChange, Place, SnapshotError};
@@ -48,7 +50,8 @@ const CLOCKS_APART: Duration = Duration::from_secs(1);
 /// Each change comes at least once: exactly once from one watch, and again from a watch that begins
 /// at an earlier place. The watch fetches changes only while a caller waits in [`Watch::next`], so
 /// a slow consumer costs no memory. A consumer that falls behind by more than what is
-/// [kept](crate::limits::VERSION_RETENTION) gets [`WatchError::Collected`].
+/// [kept](crate::limits::VERSION_RETENTION) gets [`WatchError::Collected`]. A remote handle refuses to
+/// begin more than [`REMOTE_WATCHES_MAX`](crate::limits::REMOTE_WATCHES_MAX) at a time.
 ///
 /// To get everything, read the range at a snapshot, and watch after that snapshot:
 ///
@@ -91,6 +94,8 @@ pub struct Watch {
     turn: usize,
     /// Keeps the changes from the start of the watch on, until it has caught up.
     leased: Option<Snapshot>,
+    /// Its place among the watches of a remote handle.
+    permit: Option<OwnedSemaphorePermit>,
 }
 
 /// What the handle knew when [`Plimsoll::watch`] was called, which cannot wait for a replica.
@@ -137,6 +142,7 @@ impl Plimsoll {
             resume: Timestamp::last_at(Hlc::ZERO),
             begun: Vec::new(),
             leased: None,
+            permit: None,
         }
     }
 }
@@ -217,12 +223,24 @@ impl Watch {
     /// No replica could say what the present timestamp is, see [`ReadMode::Strict`]. Trying again
     /// is safe.
     pub async fn begin(&mut self) -> Result<Timestamp, WatchError> {
-        self.database.check_range(&self.range).map_err(WatchError::Refused)?;
+        self.admit().map_err(WatchError::Refused)?;
         if self.place.is_none() {
             let now = self.present().await?;
             self.go_to(Timestamp::last_at(now));
         }
         Ok(self.resume)
+    }
+
+    /// Checks that the handle may have this watch.
+    fn admit(&mut self) -> Result<(), Refusal> {
+        self.database.check_range(&self.range)?;
+        let shared = self.database.shared();
+        if self.permit.is_none() && shared.own.is_empty() {
+            let what = "watches are open on this remote handle";
+            let permit = Arc::clone(&shared.watches).try_acquire_owned();
+            self.permit = Some(permit.map_err(|_| Refusal::overloaded(what, REMOTE_WATCHES_MAX))?);
+        }
+        Ok(())
     }
 
     async fn present(&self) -> Result<Hlc, WatchError> {
@@ -277,7 +295,7 @@ impl Watch {
     /// Like those of [`Watch::next`].
     pub async fn advance(&mut self) -> Result<Option<Batch>, WatchError> {
         check_runtime()?;
-        self.database.check_range(&self.range).map_err(WatchError::Refused)?;
+        self.admit().map_err(WatchError::Refused)?;
         if self.place.is_none() {
             let bound = self.bound_at_creation().await?;
             self.go_to(Timestamp::last_at(bound));
@@ -333,7 +351,7 @@ impl Watch {
         };
         let replicas = self.database.shared().beginning_at(self.turn);
         if let Some((_, replica)) = replicas.into_iter().next() {
-            // The answer says nothing. A replica without old versions gives it only after a while.
+            // The answer says nothing, so a slow replica is not waited for.
             let _ = timeout(ANNOUNCED_WITHIN, ask_one(&replica, &query)).await;
         }
     }
@@ -390,6 +408,8 @@ impl Watch {
                     continue;
                 }
                 match refusal {
+                    // Other calls have filled a queue, which is no reason to end a watch.
+                    Some(Refusal::Overloaded { .. }) if !is_over => sleep(QUESTION_EVERY).await,
                     Some(refusal) if is_over || !is_passing(&refusal) => return Err(WatchError::Refused(refusal)),
                     None if self.database.shared().have_all_stopped() => return Err(Unavailable::Stopped.into()),
                     None if is_over => return Err(WatchError::Deadline(self.database.deadline())),

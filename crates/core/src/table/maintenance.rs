@@ -60,6 +60,14 @@ impl Maintenance for Definition {
         self.declared.iter().map(|index| index.name).collect()
     }
 
+    fn ranges(&self) -> Vec<KeyRange> {
+        self.indexes().into_iter().chain([self.name]).map(range_of).collect()
+    }
+
+    fn is_in_catalog(&self, evaluation: &Evaluation<'_>) -> bool {
+        catalog::is_registered(evaluation, self.name)
+    }
+
     fn thunks(&self) -> [ThunkId; 2] {
         [self.former_thunk(), self.thunk()]
     }

@@ -458,6 +458,11 @@ impl<'a> Evaluation<'a> {
         self.view.view.has_groups()
     }
 
+    /// Raises the cost limit of this evaluation by so many bytes.
+    pub(crate) fn raise_cost_limit(&mut self, bytes: u64) {
+        self.view.limit += bytes;
+    }
+
     /// The group that owns `key`, if there are groups.
     pub(crate) fn owner(&self, key: &Key) -> Option<GroupId> {
         self.view.view.owner(key)

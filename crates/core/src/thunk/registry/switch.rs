@@ -1,8 +1,10 @@
 //! The build of a registry, and the transaction that makes it the active one.
 
 use super::{RESERVED_PREFIX, Registry, run_once};
-use crate::key::{Key, KeyRange, Value};
+use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::THUNKS_MAX;
+use crate::rules::Rules;
+use crate::thunk::Evaluation;
 use crate::thunk::access::Access;
 use crate::thunk::build::{Active, Build};
 use crate::thunk::cost::Effects;
@@ -11,6 +13,9 @@ use crate::thunk::live::Live;
 use crate::thunk::protected::RESTORING;
 use crate::thunk::view::View;
 use crate::transaction::{Abort, Footprint, Transaction};
+
+/// What each table adds to the cost limit of a switch, so that any number of them fits.
+const COST_PER_TABLE: u64 = 64 << 10;
 
 #[doc(hidden)]
 impl Registry {
@@ -72,6 +77,10 @@ impl Registry {
                 // A restore brings a catalog of its own, and the tables are declared after it.
                 if evaluation.catalog(&RESTORING.into()).is_none() {
                     evaluation.with_privilege(true, |evaluation| {
+                        if invocation.rules >= Rules::Level7 {
+                            evaluation.raise_cost_limit(self.tables.len() as u64 * COST_PER_TABLE);
+                            self.fetch_new_tables(evaluation)?;
+                        }
                         self.tables.iter().try_for_each(|table| table.switch(evaluation))
                     })?;
                 }
@@ -79,5 +88,31 @@ impl Registry {
                 Ok(Value::default())
             },
         )
+    }
+
+    /// With groups, each scan of keys that were not fetched yet restarts the transaction, and a new
+    /// table is scanned for rows. So one scan covers all new tables that are neighbours, which
+    /// shows at once that they are empty.
+    fn fetch_new_tables(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
+        if !evaluation.has_groups() {
+            return Ok(());
+        }
+        let mut ranges = Vec::new();
+        for table in &self.tables {
+            let is_new = !table.is_in_catalog(evaluation);
+            ranges.extend(table.ranges().into_iter().map(|range| (range, is_new)));
+        }
+        ranges.sort_by(|(one, _), (other, _)| one.start().cmp(other.start()));
+        for neighbours in ranges.split(|(_, is_new)| !is_new) {
+            if let [(first, _), .., (last, _)] = neighbours {
+                let end = last.end().expect("the keys of a table end");
+                evaluation.scan(
+                    &KeyRange::new(first.start().clone(), end.clone()),
+                    1,
+                    Direction::Forward,
+                )?;
+            }
+        }
+        Ok(())
     }
 }

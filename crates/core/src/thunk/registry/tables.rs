@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{Code, Registry, RegistryError};
 use crate::codec::{DecodeError, inexactly};
-use crate::key::Value;
+use crate::key::{KeyRange, Value};
 use crate::thunk::Evaluation;
 use crate::transaction::{Abort, Footprint, ThunkId};
 
@@ -13,6 +13,9 @@ use crate::transaction::{Abort, Footprint, ThunkId};
 pub(crate) trait Maintenance: Any + Send + Sync {
     fn table(&self) -> &'static str;
     fn indexes(&self) -> Vec<&'static str>;
+    /// The keys of its rows, and those of each index.
+    fn ranges(&self) -> Vec<KeyRange>;
+    fn is_in_catalog(&self, evaluation: &Evaluation<'_>) -> bool;
     /// Its thunks of levels 3 and 4, whose versions stand for the table's definition.
     fn thunks(&self) -> [ThunkId; 2];
     fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<(), Abort>;

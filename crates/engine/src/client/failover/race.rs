@@ -468,7 +468,12 @@ impl Race {
                 Err(Failure::Unreadable(error))
             }
             (None, _) if round.stopped == router.count() => Err(self.failure()),
-            _ if has_no_room || matches!(self.refusal, Some(Refusal::IndexBuilding { .. } | Refusal::Overloaded { .. })) => {
+            _ if has_no_room
+                || matches!(
+                    self.refusal,
+                    Some(Refusal::IndexBuilding { .. } | Refusal::Overloaded { .. })
+                ) =>
+            {
                 let next = PAUSE_MAX.min(2 * self.backoff);
                 Ok(std::mem::replace(&mut self.backoff, next))
             }

@@ -274,7 +274,11 @@ fn a_node_that_shuts_down_ends_no_call_whichever_node_is_asked_last() {
 fn overload_ends_a_transaction_at_once_unless_its_outcome_is_in_doubt() {
     let overloaded = Refusal::overloaded("transactions wait", 1);
     for (first, failure, ends) in [
-        (Miss::Refused(overloaded.clone()), Failure::Refused(overloaded.clone()), ms(0)),
+        (
+            Miss::Refused(overloaded.clone()),
+            Failure::Refused(overloaded.clone()),
+            ms(0),
+        ),
         (Miss::Unknown(None), Failure::Unknown(None), ms(2_000)),
     ] {
         let router = &mut Router::new(Reach::Network, NODES);

@@ -4,6 +4,7 @@
 //! message as long as they see similar calls. See `docs/internals/protocol.md#chains`. Tests:
 //! `sim/tests/chains.rs`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use smallvec::SmallVec;
@@ -44,6 +45,8 @@ pub(super) struct Contention {
     calls: Counter,
     window: u64,
     contended_below: u64,
+    /// The same for each group that has had a key which is contended by itself.
+    groups_contended_below: BTreeMap<GroupId, u64>,
     /// The groups that hot calls have connected, in this window and in the one before.
     connected: [Vec<GroupSet>; 2],
 }
@@ -91,9 +94,19 @@ impl Contention {
         self.turn(cx);
         let groups = self.count(layout, touched)?;
         let now = cx.root.last_step();
-        self.connect(groups)
-            .iter()
-            .find(|group| cx.host.can_run_more(*group, &cx.root, now))
+        let connected = self.connect(groups);
+        self.choose(connected, |group| cx.host.can_run_more(group, &cx.root, now))
+    }
+
+    /// The lowest of these groups that has a contended key, or else the lowest of all.
+    ///
+    /// Among many cold keys, some are counted twice by chance, and at each front at other times. If
+    /// their groups could become the runner, the fronts would disagree most of the time, and every
+    /// change of runner between two links costs an exchange.
+    fn choose(&self, connected: GroupSet, can_run: impl Fn(GroupId) -> bool) -> Option<GroupId> {
+        let is_contended = |group: &GroupId| self.groups_contended_below.get(group) > Some(&self.window);
+        let mut by_preference = connected.iter().filter(is_contended).chain(connected.iter());
+        by_preference.find(|group| can_run(*group))
     }
 
     /// Whether a call that stays in this partition is hot. If not, this counts it.
@@ -122,7 +135,13 @@ impl Contention {
             let last = std::mem::take(&mut self.connected[0]);
             self.connected[1] = if window == self.window + 1 { last } else { Vec::new() };
             // The tick follows the number of fronts, so the numbers of windows may go back.
-            self.contended_below = self.contended_below.min(window + CONTENDED_WINDOWS);
+            for below in self
+                .groups_contended_below
+                .values_mut()
+                .chain([&mut self.contended_below])
+            {
+                *below = (*below).min(window + CONTENDED_WINDOWS);
+            }
             self.window = window;
         }
     }
@@ -142,12 +161,12 @@ impl Contention {
         }
         // The records of a partition wait for each other, whichever rows they write.
         let hash_of = |key: &Key| map.partition_of(key).unwrap_or_else(|| xxh3_64(key.as_bytes()));
-        let mut written = SmallVec::<[u64; 8]>::from_iter(touched.writes.iter().map(hash_of));
-        written.sort_unstable();
-        written.dedup();
+        let mut written = SmallVec::<[(u64, &Key); 8]>::from_iter(touched.writes.iter().map(|key| (hash_of(key), key)));
+        written.sort_unstable_by_key(|(hash, _)| *hash);
+        written.dedup_by_key(|(hash, _)| *hash);
         self.calls.turn_to(self.window).count(is_across);
         let (fronts, calls, mut is_hot) = (layout.fronts().len() as u32, self.calls.across(), false);
-        for hash in written {
+        for (hash, key) in written {
             let Some(counter) = self.counter(hash, is_across) else {
                 continue;
             };
@@ -157,6 +176,7 @@ impl Contention {
             if count * fronts >= CONTENDED_FROM && count > HOT_FROM || count >= BEYOND_CHANCE && count * SHARE >= calls
             {
                 self.contended_below = self.window + CONTENDED_WINDOWS;
+                self.groups_contended_below.insert(map.owner(key), self.contended_below);
             }
         }
         if !is_hot || self.window >= self.contended_below {
@@ -246,6 +266,23 @@ mod tests {
         assert_eq!(groups(&call([(2, 0), (1, 20)])), [2]);
         assert_eq!(groups(&call([(3, 0)]).read_all(read(1, 0))), [3]);
         assert_eq!(groups(&call([(3, 0)]).read_all(read(2, 0))), [2, 3]);
+    }
+
+    #[test]
+    fn a_key_that_is_counted_twice_by_chance_does_not_move_the_chain() {
+        let (mut contention, layout) = (Contention::default(), layout());
+        let mut runner = |call: &Footprint| {
+            let groups = contention.count(&layout, call)?;
+            let connected = contention.connect(groups);
+            contention.choose(connected, |_| true).map(GroupId::number)
+        };
+        let hot = call([(2, 0), (3, 0)]);
+        assert_eq!((0..20).filter_map(|_| runner(&hot)).last(), Some(2));
+        for _ in 0..2 {
+            assert_eq!(runner(&call([(1, 0), (3, 0)])), Some(2));
+        }
+        assert_eq!(runner(&hot), Some(2));
+        assert_eq!((0..20).filter_map(|_| runner(&call([(1, 0), (3, 0)]))).last(), Some(1));
     }
 
     #[test]

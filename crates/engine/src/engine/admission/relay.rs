@@ -39,6 +39,22 @@ struct Held<C> {
 }
 
 impl<C> Held<C> {
+    fn new(caller: C, mut ticket: Option<Ticket>, answer: Answer, now: Monotonic) -> Self {
+        if let (Some(ticket), Answer::Settled(settlement, _)) = (&mut ticket, &answer) {
+            // The member that evaluated the call has charged its price to this node's share there.
+            // The client's share here must still learn of the end, or each of its calls would count
+            // as the first of its thunk, of which only one may be open.
+            let is_committed = matches!(settlement.outcome, Outcome::Committed(_));
+            drop(ticket.end((0, is_committed), 0, now));
+        }
+        Self {
+            caller,
+            ticket,
+            answer,
+            deadline: now.plus(CATCH_UP_MAX),
+        }
+    }
+
     fn release(self) -> Effect<C> {
         // The caller may need the ticket for its next transaction.
         drop(self.ticket);
@@ -82,22 +98,10 @@ impl<C: Caller> Relay<C> {
         (caller, ticket, relayed): (C, Option<Ticket>, Relayed),
         now: Monotonic,
     ) -> Option<Effect<C>> {
-        let mut held = Held {
-            caller,
-            ticket,
-            answer: answer_of(relayed, cx.id()),
-            deadline: now.plus(CATCH_UP_MAX),
-        };
+        let held = Held::new(caller, ticket, answer_of(relayed, cx.id()), now);
         let Answer::Settled(settlement, _) = &held.answer else {
             return Some(held.release());
         };
-        if let Some(ticket) = &mut held.ticket {
-            // The member that evaluated the call has charged its price to this node's share there.
-            // The client's share here must still learn of the end, or each of its calls would count
-            // as the first of its thunk, of which only one may be open.
-            let is_committed = matches!(settlement.outcome, Outcome::Committed(_));
-            ticket.end((0, is_committed), 0, now);
-        }
         let mode = ReadMode::After(settlement.record);
         let (request, query) = (callers.wait(cx, Waiting::CatchUp), Query::default());
         cx.inputs.push(HostInput::Node(Input::Read { request, mode, query }));
@@ -160,4 +164,48 @@ fn nearest_coordinator(cx: &Context, now: Monotonic) -> Option<NodeId> {
     fronts
         .filter(|front| coordinates(*front))
         .min_by_key(|front| cx.root.distance(*front))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::engine::quota::gate::Gate;
+    use crate::engine::quota::share::Intent;
+    use crate::testing::at;
+    use plimsoll_core::id::TransactionId;
+    use plimsoll_core::key::Value;
+    use plimsoll_core::record::Submitted;
+    use plimsoll_core::thunk::Put;
+    use plimsoll_core::time::{Now, WallTime};
+    use plimsoll_core::transaction::{Settlement, ThunkId};
+
+    #[test]
+    fn after_one_relayed_outcome_a_client_may_have_many_calls_open() {
+        let (gate, share) = (Gate::new(100), Arc::default());
+        let intent = Intent::of(&Submitted::bare(ThunkId::of::<Put>(), Value::default()));
+        let now = Now {
+            wall: WallTime(0),
+            monotonic: Monotonic(0),
+        };
+        let enter = || gate.enter_as(&share, &intent, now).ok();
+        let first = enter();
+        assert!(first.is_some() && enter().is_none());
+
+        let settlement = Settlement {
+            record: at(1),
+            id: TransactionId::from_parts(1, [0; 10]),
+            effective: at(1),
+            outcome: Outcome::Committed(Value::default()),
+        };
+        Held::new(
+            (),
+            first,
+            Answer::Settled(settlement, Default::default()),
+            now.monotonic,
+        )
+        .release();
+        assert!([(); 64].map(|()| enter()).iter().all(Option::is_some));
+    }
 }

@@ -156,7 +156,9 @@ impl<C: Caller> Watches<C> {
             Ok(Sought::Found(mut changes)) => {
                 let passed_ms = bound.unix_millis().saturating_sub(since.unix_millis());
                 let has_more = !changes.changes.is_empty() && changes.upto < Place::after(Timestamp::last_at(bound));
-                let is_due = caller.sift(&mut changes) || has_more || passed_ms >= TELL_AFTER_MS;
+                // A question for no keys only announces a watch, whose start waits for the answer.
+                let is_announcement = query.range.is_empty();
+                let is_due = caller.sift(&mut changes) || has_more || is_announcement || passed_ms >= TELL_AFTER_MS;
                 if self.waiting.len() >= WATCHES_WAITING_MAX {
                     self.waiting.retain(|other| !other.caller.is_gone());
                 }

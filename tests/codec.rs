@@ -175,6 +175,7 @@ fn assert_within_limits(frame: &Frame) {
                     assert!(names.all(|thunk| thunk.name.len() <= limits::THUNK_NAME_BYTES_MAX));
                 }
             }
+            Message::Suspicion(suspicion) => assert!(suspicion.suspects.len() <= limits::COORDINATORS_MAX),
             Message::Forward(forward) => assert_transaction(&forward.transaction),
             Message::Ask(_) | Message::Promised(_) | Message::Host(_) => {}
             Message::LegacyFetch(_) | Message::LegacyGone(_) | Message::LegacyDeclared(_) => {}

@@ -15,7 +15,7 @@ use plimsoll_protocol::frame::Frame;
 use plimsoll_protocol::hello::{Acquaintance, Chain, Hello, Reception, Run, Unwelcome};
 use plimsoll_protocol::message::{
     Accept, Accepted, Acquainted, Append, Ask, Decided, Declaration, Declared, Fetch, Forward, Gone, HostMessage,
-    Message, Outbid, Prepare, Promise, Promised, ReadId, Shortage, SnapshotChunk, SnapshotRequest,
+    Message, Outbid, Prepare, Promise, Promised, ReadId, Shortage, SnapshotChunk, SnapshotRequest, Suspicion,
 };
 use plimsoll_protocol::{Query, SyncMark};
 use proptest::collection::{btree_map, btree_set, vec};
@@ -284,6 +284,8 @@ fn message() -> impl Strategy<Value = Message> {
         1 => (ballot(), decree()).prop_map(|(ballot, decree)| Message::Accept(Accept { ballot, decree })),
         1 => (epoch(), ballot()).prop_map(|(epoch, ballot)| Message::Accepted(Accepted { epoch, ballot })),
         1 => (epoch(), ballot()).prop_map(|(epoch, ballot)| Message::Outbid(Outbid { epoch, ballot })),
+        1 => (epoch(), proptest::collection::vec((1..9_u32).prop_map(NodeId::new), 0..4))
+            .prop_map(|(epoch, suspects)| Message::Suspicion(Suspicion { epoch, suspects })),
         1 => decided().prop_map(Message::Decided),
         1 => hello().prop_map(Message::Hello),
         1 => acquainted().prop_map(Message::Acquainted),

@@ -89,6 +89,15 @@ impl Decree {
         }
     }
 
+    /// The coordinators that it removes for ill health.
+    pub(crate) fn suspended(&self) -> Vec<NodeId> {
+        let ended = Vec::from_iter(self.cut.iter().map(|(coordinator, _)| *coordinator));
+        let mut removed = self.placement.left_out(&ended, &self.coordinators);
+        // The stream of one that has resigned reaches to the end of time.
+        removed.retain(|coordinator| self.cut_of(*coordinator) != Hlc::MAX);
+        removed
+    }
+
     /// The members and coordinators of the epoch that the decree begins.
     pub fn membership(&self) -> Membership {
         Membership {

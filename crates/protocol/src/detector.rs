@@ -40,10 +40,11 @@ pub use self::rest::Rest;
 use self::rest::{OUTINGS_KEPT_FOR, REST_MIN};
 use self::signs::Signs;
 use super::config::{Membership, Profile};
+use super::decree::Decree;
 use super::node_map::NodeMap;
 use plimsoll_core::id::NodeId;
 use plimsoll_core::quorum::majority;
-use plimsoll_core::time::{Hlc, Monotonic};
+use plimsoll_core::time::{Hlc, Monotonic, Now};
 
 /// When each node last gave a sign of life.
 #[derive(Clone, Debug)]
@@ -128,6 +129,22 @@ impl Detector {
         }
     }
 
+    /// Counts the recent removals that `decrees` record. A node that has restarted would otherwise
+    /// readmit every suspended member at once. Their backoffs begin anew here.
+    pub(crate) fn recall_suspensions(&mut self, decrees: &[Decree], now: Now) {
+        for decree in decrees {
+            let age = Duration::from_millis(now.wall.unix_millis().saturating_sub(decree.start.unix_millis()));
+            if age >= OUTINGS_KEPT_FOR {
+                continue;
+            }
+            for node in decree.suspended() {
+                if let Some(signs) = self.signs.get_mut(&node) {
+                    signs.outings.push(now.monotonic.minus(age));
+                }
+            }
+        }
+    }
+
     /// A detector that knows nothing of the streams of `membership`.
     fn fresh(&self, membership: &Membership, now: Monotonic) -> Self {
         let mut next = Self::new(self.own, membership, now);
@@ -159,14 +176,12 @@ impl Detector {
         now: Monotonic,
     ) -> Self {
         let mut next = self.fresh(membership, now);
-        // The nodes that would coordinate now if all of them could. The placement leaves out the
-        // others, so these were not removed for their silence.
-        let able = ended.coordinators.iter().chain(&membership.coordinators).copied();
-        let wanted = membership.placement.choose(&able.collect(), &ended.coordinators);
+        let suspended = membership
+            .placement
+            .left_out(&ended.coordinators, &membership.coordinators);
         for (node, signs) in next.signs.iter_mut() {
             let Some(known) = self.signs.get(node) else { continue };
-            let is_removed = ended.is_coordinator(*node) && !membership.is_coordinator(*node);
-            let is_put_out = is_removed && !known.has_resigned && wanted.contains(node);
+            let is_put_out = suspended.contains(node) && !known.has_resigned;
             signs.outings.clone_from(&known.outings);
             signs.outings.retain(|outing| now.since(*outing) < OUTINGS_KEPT_FOR);
             (signs.was_limping, signs.was_gone) = match is_put_out {
@@ -180,6 +195,11 @@ impl Detector {
             if is_put_out {
                 signs.outings.push(now);
                 (signs.rests_from, signs.is_unheard) = (now, *node != self.own);
+                if self.is_borrowed()
+                    && let Some(heard) = liveness.nodes.get_mut(node)
+                {
+                    heard.dropped_at = Some(now);
+                }
             }
         }
         self.renew(liveness, membership, now);
@@ -283,7 +303,7 @@ impl Detector {
         }
         if self.scope != Scope::Borrowed {
             for heard in liveness.nodes.values_mut() {
-                (heard.at, heard.last_message) = (now, now);
+                (heard.at, heard.last_message, heard.echoed_at) = (now, now, now);
             }
         }
     }
@@ -395,13 +415,15 @@ impl Detector {
         &mut self,
         liveness: &Liveness,
         behind: impl IntoIterator<Item = (NodeId, Duration)>,
+        unresponsive: &[NodeId],
         now: Monotonic,
     ) {
         let passed = now.since(self.compared_at).min(Lag::LOOK_EVERY * 2);
         self.compared_at = now;
         // A distant coordinator is behind by the delay of the link, and by that of a detour if
-        // there is one.
-        let one_way = self.signs.keys().map(|node| self.heard(liveness, node).one_way);
+        // there is one. A node with sick links must not raise that allowance for all others.
+        let responsive = self.signs.keys().filter(|node| !unresponsive.contains(node));
+        let one_way = responsive.map(|node| self.heard(liveness, node).one_way);
         let farthest = one_way.max().unwrap_or_default();
         let late_from = Lag::LATE_FROM.max(farthest * 3);
         for (node, behind) in behind {
@@ -521,9 +543,7 @@ impl Detector {
         now: Monotonic,
         profile: &Profile,
     ) -> Monotonic {
-        let is_suspect =
-            |node: &NodeId, signs: &Signs| *node != self.own && membership.is_coordinator(*node) && !signs.has_resigned;
-        let coordinators = self.signs.iter().filter(|(node, signs)| is_suspect(node, signs));
+        let coordinators = self.coordinators(membership).filter(|(node, _)| **node != self.own);
         let pause_max = self.patience(liveness, now, profile);
         let due = coordinators.map(|(node, signs)| {
             let (last, patience) = self.silent_from(liveness, (*node, signs), false, pause_max, profile);
@@ -532,10 +552,88 @@ impl Detector {
         due.filter(|due| *due > now).min().unwrap_or(Monotonic::NEVER)
     }
 
-    /// The nodes that should coordinate next; none if these are the current coordinators.
-    ///
-    /// `is_fenced` says whether the epoch is fenced here. Then no stream grows, and any message is
-    /// enough as a sign of life.
+    /// The nodes that have echoed no recent frame of this one in time, because they are dead, deaf,
+    /// mute or far too slow. There are none unless a majority of the members has, since the fault
+    /// may then be this node's own.
+    pub(crate) fn unresponsive(
+        &self,
+        liveness: &Liveness,
+        membership: &Membership,
+        now: Monotonic,
+        profile: &Profile,
+    ) -> Vec<NodeId> {
+        let is_late = |node: &NodeId| now.since(self.heard(liveness, *node).echoed_at) >= profile.suspect_after;
+        let late = Vec::from_iter(self.signs.keys().filter(|node| *node != self.own).filter(is_late));
+        let responsive = membership.members.iter().filter(|member| !late.contains(member));
+        if responsive.count() < majority(membership.members.len()) {
+            return Vec::new();
+        }
+        late
+    }
+
+    /// The coordinators of `membership` that have not resigned.
+    fn coordinators<'a>(&'a self, membership: &'a Membership) -> impl Iterator<Item = (&'a NodeId, &'a Signs)> {
+        let coordinators = self.signs.iter().filter(|(node, _)| membership.is_coordinator(**node));
+        coordinators.filter(|(_, signs)| !signs.has_resigned)
+    }
+
+    /// The coordinators that are gone, silent or limping. `is_fenced` says whether the epoch is
+    /// fenced here. Then no stream grows, and any message is enough as a sign of life.
+    fn lost(
+        &self,
+        liveness: &Liveness,
+        membership: &Membership,
+        is_fenced: bool,
+        now: Monotonic,
+        profile: &Profile,
+    ) -> Vec<NodeId> {
+        let pause_max = self.patience(liveness, now, profile);
+        let is_lost = |node: &NodeId, signs: &Signs, is_early: bool| {
+            let (last, patience) = self.silent_from(liveness, (*node, signs), is_fenced, pause_max, profile);
+            let patience = if is_early { patience * 3 / 4 } else { patience };
+            *node != self.own
+                && (self.heard(liveness, *node).is_gone || now.since(last) >= patience || signs.lag.is_limping())
+        };
+        // If the epoch ends because of one coordinator, others that were silent for nearly as long
+        // are removed as well: they probably died at the same time.
+        let is_early = is_fenced
+            || self
+                .coordinators(membership)
+                .any(|(node, signs)| is_lost(node, signs, false));
+        let lost = self
+            .coordinators(membership)
+            .filter(|(node, signs)| is_lost(node, signs, is_early));
+        lost.map(|(node, _)| *node).collect()
+    }
+
+    /// The coordinators that this node would remove. Besides those that are lost, they are the
+    /// unresponsive ones, and in the root group those that another group has just removed: a front
+    /// needs every group to issue, and only the root group's backoff keeps it out of all.
+    pub(crate) fn suspects(
+        &self,
+        liveness: &Liveness,
+        membership: &Membership,
+        is_fenced: bool,
+        now: Monotonic,
+        profile: &Profile,
+    ) -> Vec<NodeId> {
+        let lost = self.lost(liveness, membership, is_fenced, now, profile);
+        if !liveness.has_pre_vote || is_fenced {
+            // The other reasons may hold at this node alone, so they need a majority's agreement.
+            return lost;
+        }
+        let unresponsive = self.unresponsive(liveness, membership, now, profile);
+        let is_dropped = |node: &NodeId| {
+            let dropped_at = self.heard(liveness, *node).dropped_at;
+            self.scope == Scope::Process && dropped_at.is_some_and(|at| now.since(at) < profile.suspect_after)
+        };
+        let is_suspect = |node: &NodeId| lost.contains(node) || unresponsive.contains(node) || is_dropped(node);
+        let others = self.coordinators(membership).map(|(node, _)| *node);
+        others.filter(|node| *node != self.own).filter(is_suspect).collect()
+    }
+
+    /// The nodes that should coordinate next; none if these are the current coordinators. A
+    /// [suspect](Self::suspects) stays unless `may_remove` allows its removal.
     ///
     /// A coordinator that has resigned is no reason to end the epoch, and will not coordinate in
     /// the next one. If this node was removed, its own return is no reason either: other nodes know
@@ -548,38 +646,30 @@ impl Detector {
         liveness: &Liveness,
         membership: &Membership,
         is_fenced: bool,
+        may_remove: impl Fn(NodeId) -> bool,
         now: Monotonic,
         profile: &Profile,
     ) -> Option<Vec<NodeId>> {
-        let pause_max = self.patience(liveness, now, profile);
-        let is_lost = |node: &NodeId, signs: &Signs, is_early: bool| {
-            let (last, patience) = self.silent_from(liveness, (*node, signs), is_fenced, pause_max, profile);
-            let patience = if is_early { patience * 3 / 4 } else { patience };
-            *node != self.own
-                && (self.heard(liveness, *node).is_gone || now.since(last) >= patience || signs.lag.is_limping())
-        };
-        let coordinators = || {
-            let coordinators = self.signs.iter().filter(|(node, _)| membership.is_coordinator(**node));
-            coordinators.filter(|(_, signs)| !signs.has_resigned)
-        };
-        // If the epoch ends because of one coordinator, others that were silent for nearly as long
-        // are removed as well: they probably died at the same time.
-        let is_early = is_fenced || coordinators().any(|(node, signs)| is_lost(node, signs, false));
-        let stay = coordinators().filter(|(node, signs)| !is_lost(node, signs, is_early));
-        let stay: BTreeSet<NodeId> = stay.map(|(node, _)| *node).collect();
+        let coordinators = || self.coordinators(membership).map(|(node, _)| *node);
         let is_heard = |node: &NodeId| {
             let heard = self.heard(liveness, *node);
             *node == self.own || !heard.is_gone && now.since(heard.at) < profile.suspect_after / 2
         };
         let waiting = self.signs.keys().filter(|node| !membership.is_coordinator(*node));
         let waiting: BTreeSet<NodeId> = waiting.filter(is_heard).collect();
-        let heard = stay.union(&waiting).filter(|node| membership.is_member(**node)).count();
-        if heard < majority(membership.members.len()) {
+        let lost = self.lost(liveness, membership, is_fenced, now, profile);
+        let heard = coordinators()
+            .filter(|node| !lost.contains(node))
+            .chain(waiting.iter().copied());
+        if heard.filter(|node| membership.is_member(*node)).count() < majority(membership.members.len()) {
             return None;
         }
-        let fit = waiting
-            .iter()
-            .filter(|node| self.is_fit(liveness, **node, now, profile));
+        let mut removed = self.suspects(liveness, membership, is_fenced, now, profile);
+        removed.retain(|suspect| may_remove(*suspect));
+        let stay: BTreeSet<NodeId> = coordinators().filter(|node| !removed.contains(node)).collect();
+        let unresponsive = self.unresponsive(liveness, membership, now, profile);
+        let responsive = waiting.iter().filter(|node| !unresponsive.contains(node));
+        let fit = responsive.filter(|node| self.is_fit(liveness, **node, now, profile));
         let mut wish: BTreeSet<NodeId> = stay.iter().chain(fit).copied().collect();
         if wish.is_empty() {
             // An epoch needs a coordinator.
@@ -588,7 +678,7 @@ impl Detector {
         let is_asked_for = |node: &NodeId| *node != self.own || stay.contains(node) || stay.is_empty();
         let choose = |able: &BTreeSet<NodeId>| membership.placement.choose(able, &membership.coordinators);
         let asked_for = choose(&wish.iter().copied().filter(is_asked_for).collect());
-        let is_same = asked_for.iter().eq(coordinators().map(|(node, _)| node));
+        let is_same = asked_for.iter().copied().eq(coordinators());
         (!is_same).then(|| choose(&wish).into_iter().collect())
     }
 }
@@ -610,6 +700,7 @@ impl Detector {
         (
             liveness.active_since,
             liveness.forgiven_at,
+            liveness.has_pre_vote,
             liveness.forgiven.saturating_sub(*forgiven),
         )
             .hash(state);

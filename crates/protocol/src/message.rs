@@ -75,6 +75,8 @@ pub enum Message {
     Gone(Gone),
     /// Which node has which code.
     Declared(Declared),
+    /// The coordinators that the sender would remove. It is sent from level 7 on.
+    Suspicion(Suspicion),
 }
 
 impl Message {
@@ -84,6 +86,7 @@ impl Message {
             Self::Append(append) | Self::Logged(append) => append.epoch,
             Self::Row(row) => row.epoch,
             Self::Fetch(fetch) => fetch.epoch,
+            Self::Suspicion(suspicion) => suspicion.epoch,
             Self::Prepare(prepare) => prepare.epoch,
             Self::Promise(promise) => promise.epoch,
             Self::Accept(accept) => accept.decree.ends(),
@@ -106,6 +109,16 @@ impl Message {
             Self::Host(_) => Epoch::FIRST,
         }
     }
+}
+
+/// "These coordinators seem unhealthy to me, and I would end the epoch without them." It binds the
+/// sender to nothing, and is repeated for as long as it holds.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+pub struct Suspicion {
+    /// The epoch in which they coordinate.
+    pub epoch: Epoch,
+    /// The coordinators.
+    pub suspects: Vec<NodeId>,
 }
 
 /// "Promise me this ballot, and fence the epoch." The sender wants to end the epoch.

@@ -95,6 +95,7 @@ pub fn validate(message: &Message) -> Result<(), InvalidMessage> {
     match message {
         Message::Append(append) | Message::Logged(append) => validate_append(append),
         Message::Row(row) => validate_row(row),
+        Message::Suspicion(suspicion) => at_most("suspects", suspicion.suspects.len(), limits::COORDINATORS_MAX),
         Message::Prepare(prepare) => validate_ballot(prepare.ballot),
         Message::Promise(promise) => {
             validate_ballot(promise.ballot)?;

@@ -118,6 +118,7 @@ impl Watcher {
                 Message::Promise(promise) => self.on_answer(place, promise.epoch, &promise.answer),
                 Message::Row(_)
                 | Message::Fetch(_)
+                | Message::Suspicion(_)
                 | Message::Prepare(_)
                 | Message::Accept(_)
                 | Message::Accepted(_)

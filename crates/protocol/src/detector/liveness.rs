@@ -10,6 +10,9 @@ use crate::node_map::NodeMap;
 use plimsoll_core::id::NodeId;
 use plimsoll_core::time::Monotonic;
 
+/// No two regions are further apart than this while their links are healthy.
+const TERRESTRIAL_ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
+
 /// The part of a [`Detector`](super::Detector) that depends on no group and no stream.
 #[derive(Clone, Debug)]
 pub(crate) struct Liveness {
@@ -21,6 +24,8 @@ pub(crate) struct Liveness {
     pub(super) forgiven_at: Monotonic,
     /// The sum of the times that did not count as silence of other nodes.
     pub(super) forgiven: Duration,
+    /// Whether a majority must suspect a coordinator before it is removed.
+    pub(crate) has_pre_vote: bool,
 }
 
 /// What is known of one node.
@@ -30,12 +35,16 @@ pub(super) struct Heard {
     pub(super) at: Monotonic,
     /// The same, but no common silence is forgiven.
     pub(super) last_message: Monotonic,
+    /// When it last showed that it receives this node's frames, and soon enough to coordinate.
+    pub(super) echoed_at: Monotonic,
     /// Since when it has been heard without a pause.
     pub(super) steady_since: Monotonic,
     /// How long its messages are on their way.
     pub(super) one_way: Duration,
     /// Whether the machine says that nothing listens any more at the node's address.
     pub(super) is_gone: bool,
+    /// When a group that owns keys has last removed it from its coordinators.
+    pub(super) dropped_at: Option<Monotonic>,
     pub(super) pauses: Pauses,
     /// Until when it may still be exchanging first greetings, each of which takes a round trip, and
     /// whether that is a guess because its distance is not known yet.
@@ -56,6 +65,7 @@ impl Liveness {
             active_since: None,
             forgiven_at: now,
             forgiven: Duration::ZERO,
+            has_pre_vote: false,
         };
         nodes.into_iter().for_each(|node| liveness.add(node, now));
         liveness
@@ -66,6 +76,7 @@ impl Liveness {
         let heard = Heard {
             at: now,
             last_message: now,
+            echoed_at: now,
             steady_since: now,
             ..Heard::default()
         };
@@ -76,12 +87,14 @@ impl Liveness {
     pub(super) fn succeed(&self, nodes: impl IntoIterator<Item = NodeId>, now: Monotonic) -> Self {
         let mut next = Self {
             forgiven: self.forgiven,
+            has_pre_vote: self.has_pre_vote,
             ..Self::new(nodes, now)
         };
         for (node, heard) in next.nodes.iter_mut() {
             if let Some(known) = self.nodes.get(node) {
                 *heard = Heard {
                     is_gone: false,
+                    dropped_at: None,
                     ..*known
                 };
             }
@@ -97,11 +110,20 @@ impl Liveness {
         }
     }
 
-    /// Notes that a node has answered this run within a round trip of this length.
+    /// Notes that a node has echoed a frame of this run. It had `held` that frame for so long, and
+    /// the rest of the time is the round trip.
     #[inline]
-    pub(crate) fn on_answered(&mut self, node: NodeId, trip: Duration, now: Monotonic) {
-        if let Some(heard) = self.nodes.get_mut(&node).filter(|heard| heard.is_unmeasured) {
+    pub(crate) fn on_echo(&mut self, node: NodeId, trip: Duration, held: Duration, now: Monotonic, profile: &Profile) {
+        let Some(heard) = self.nodes.get_mut(&node) else {
+            return;
+        };
+        if heard.is_unmeasured {
             (heard.greets_until, heard.is_unmeasured) = (now.plus(2 * trip), false);
+        }
+        // An epoch commits nothing until each of its coordinators has learnt of it and answered.
+        if trip < TERRESTRIAL_ROUND_TRIP_MAX.max(profile.suspect_after / 2) {
+            // A node that receives nothing repeats its last echo, with a longer time each time.
+            heard.echoed_at = heard.echoed_at.max(now.minus(held));
         }
     }
 
@@ -110,6 +132,7 @@ impl Liveness {
         self.forgiven += silence;
         for heard in self.nodes.values_mut() {
             heard.at = heard.at.plus(silence).min(now);
+            heard.echoed_at = heard.echoed_at.plus(silence).min(now);
         }
     }
 }

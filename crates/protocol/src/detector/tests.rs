@@ -4,6 +4,7 @@ use super::*;
 use crate::placement::Placement;
 use crate::testing::node;
 use plimsoll_core::id::Epoch;
+use plimsoll_core::time::WallTime;
 
 /// A detector with the liveness of its process.
 pub(super) struct Watcher {
@@ -57,7 +58,8 @@ impl Watcher {
     }
 
     fn wish(&self, membership: &Membership, is_fenced: bool, now: Monotonic, profile: &Profile) -> Option<Vec<NodeId>> {
-        self.detector.wish(&self.liveness, membership, is_fenced, now, profile)
+        self.detector
+            .wish(&self.liveness, membership, is_fenced, |_| true, now, profile)
     }
 }
 
@@ -276,9 +278,12 @@ fn who_holds_the_others_back_for_a_fifth_of_the_time_is_out() {
     let mut limp = |behind: u64, from: u64, until: u64| {
         (from..until).find_map(|time| {
             if detector.detector.compares_streams(&detector.liveness, at(time)) {
-                detector
-                    .detector
-                    .on_compared(&detector.liveness, [(node(5), ms(behind)), (node(2), ms(0))], at(time));
+                detector.detector.on_compared(
+                    &detector.liveness,
+                    [(node(5), ms(behind)), (node(2), ms(0))],
+                    &[],
+                    at(time),
+                );
             }
             active(&mut detector, &[2, 3, 4, 5], time, time + 1)
         })
@@ -385,6 +390,79 @@ fn a_member_that_died_stays_out_and_the_rest_are_a_majority_with_who_rests() {
 }
 
 #[test]
+fn a_node_that_is_heard_coordinates_only_while_it_echoes_in_time() {
+    let profile = Profile::lan();
+    // Node 5 gives this echo at each time, and so do all others if it is not the only one.
+    let wish = |coordinators: &[u32], is_only_one: bool, echo: fn(u64) -> (u64, u64)| {
+        let all = membership(coordinators);
+        let mut detector = Watcher::new(node(1), &all, at(0));
+        detector.liveness.has_pre_vote = true;
+        for time in (0..=600).step_by(10) {
+            for peer in 2..=5 {
+                let (trip, held) = if peer == 5 || !is_only_one { echo(time) } else { (1, 0) };
+                detector
+                    .liveness
+                    .on_echo(node(peer), ms(trip), ms(held), at(time), &profile);
+                detector.on_heard(node(peer), at(time), &profile);
+                detector.on_moved(node(peer), hlc(time + 1), Duration::ZERO, at(time));
+            }
+        }
+        detector.wish(&all, false, at(600), &profile)
+    };
+    let (all, without) = ([1, 2, 3, 4, 5], [1, 2, 3, 4]);
+    let distant: fn(u64) -> (u64, u64) = |_| (400, 5);
+    assert_eq!(
+        (wish(&all, true, distant), wish(&without, true, distant)),
+        (None, nodes(&all))
+    );
+    let deaf: fn(u64) -> (u64, u64) = |time| (1, time);
+    for sick in [deaf, |_| (900, 5)] {
+        assert_eq!(
+            (wish(&all, true, sick), wish(&without, true, sick)),
+            (nodes(&without), None)
+        );
+        assert_eq!(wish(&all, false, sick), None, "the fault may be this node's");
+    }
+}
+
+#[test]
+fn after_a_restart_the_decrees_say_who_is_suspended() {
+    let (without, profile) = (membership(&[1, 2, 3, 4]), Profile::lan());
+    let start_ms = 1_800_000_000_000;
+    let readmitted_at = |removals: usize, age_ms: u64, cut_of_5: Hlc| {
+        let decree = Decree {
+            epoch: Epoch::FIRST.next(),
+            cut: (1..=5)
+                .map(|number| (node(number), if number == 5 { cut_of_5 } else { Hlc::ZERO }))
+                .collect(),
+            start: Hlc::from_unix_millis(start_ms),
+            members: without.members.clone(),
+            coordinators: without.coordinators.clone(),
+            placement: Placement::All,
+            skipped: None,
+        };
+        let now = Now {
+            wall: WallTime((start_ms + age_ms) * 1_000),
+            monotonic: at(0),
+        };
+        let mut restarted = Watcher::new(node(1), &without, at(0));
+        restarted.detector.begin(&mut restarted.liveness, &without, at(0));
+        restarted.detector.recall_suspensions(&vec![decree; removals], now);
+        (0..10_000).step_by(10).find(|time| {
+            for peer in 2..=5 {
+                restarted.on_heard(node(peer), at(*time), &profile);
+                restarted.on_moved(node(peer), hlc(time + 1), Duration::ZERO, at(*time));
+            }
+            restarted.wish(&without, false, at(*time), &profile).is_some()
+        })
+    };
+    assert_eq!(readmitted_at(1, 5_000, Hlc::ZERO), Some(1_000));
+    assert_eq!(readmitted_at(3, 5_000, Hlc::ZERO), Some(4_000));
+    assert_eq!(readmitted_at(3, 600_000, Hlc::ZERO), Some(0), "that was long ago");
+    assert_eq!(readmitted_at(3, 5_000, Hlc::MAX), Some(0), "it had resigned");
+}
+
+#[test]
 fn after_a_restart_a_member_must_be_heard_before_it_is_wanted_back() {
     let (without, profile) = (membership(&[1, 2, 3, 4]), Profile::lan());
     let mut restarted = Watcher::new(node(1), &without, at(0));
@@ -420,7 +498,7 @@ fn of_process(coordinators: &[u32]) -> (Watcher, Detector, Membership) {
 
 fn wish_of_group((root, group, members): &mut (Watcher, Detector, Membership), time: u64) -> Option<Vec<NodeId>> {
     group.take_in_forgiven(&root.liveness, at(time));
-    group.wish(&root.liveness, members, false, at(time), &Profile::lan())
+    group.wish(&root.liveness, members, false, |_| true, at(time), &Profile::lan())
 }
 
 #[test]

@@ -46,6 +46,12 @@ impl Node {
         !self.state.disputed_with(now).is_empty()
     }
 
+    /// From now on, a coordinator is removed only if a majority suspects it. Every member must be
+    /// able to read a [`Suspicion`](crate::message::Suspicion).
+    pub fn enable_pre_vote(&mut self) {
+        self.process.liveness.has_pre_vote = true;
+    }
+
     /// Lets this process have a standing lead from now on.
     pub fn allow_lead(&mut self) {
         self.process.lead.is_allowed = true;

@@ -198,6 +198,8 @@ impl GroupState {
         {
             // A peer that was silent until now may have waited for the time as well.
             self.epochs.succession.begin(&mut process.liveness, raw.monotonic);
+            let detector = self.epochs.succession.detector();
+            detector.recall_suspensions(&self.epochs.decrees, process.time.corrected(raw));
             process.declarations.begun_at = raw.monotonic;
             let unmet = |node| !process.time.has_answered(node);
             process
@@ -370,7 +372,9 @@ impl GroupState {
                 process.identity.refused_by.remove(&from);
                 let held = std::time::Duration::from_micros(held_us);
                 let trip = raw.monotonic.since(sent).saturating_sub(held);
-                process.liveness.on_answered(from, trip, raw.monotonic);
+                process
+                    .liveness
+                    .on_echo(from, trip, held, raw.monotonic, &self.config.profile);
                 process.lead.on_round_trip(from, trip, raw.monotonic);
                 process.time.on_answer(from, hello.wall, sent, held, raw.monotonic);
             }
@@ -436,7 +440,8 @@ impl GroupState {
             Message::Row(row) => row.node == from || is_known() && !is_refused(row.node),
             // `heard_decree` judges how many nodes say the same.
             Message::Decided(_) => true,
-            Message::Prepare(_)
+            Message::Suspicion(_)
+            | Message::Prepare(_)
             | Message::Accept(_)
             | Message::Promise(_)
             | Message::Accepted(_)

@@ -105,6 +105,7 @@ impl GroupState {
         tracing::trace!(node = %self.config.id, %from, is_root = self.leads(), content = ?message, "a message of an epoch change");
         let mut said = Vec::new();
         match message {
+            Message::Suspicion(suspicion) => self.epochs.succession.on_suspicion(from, suspicion, now.monotonic),
             Message::Prepare(prepare) => {
                 if !self.membership().is_member(self.config.id) {
                     return;
@@ -409,6 +410,7 @@ impl GroupState {
                     .into_iter()
                     .map(|(node, behind)| (node, behind * counts)),
                 now.monotonic,
+                &self.config.profile,
             );
         }
         if self.is_settled_in(process, now.monotonic) {

@@ -294,7 +294,8 @@ impl GroupState {
             Message::Gone(gone) => self.on_gone(from, &gone),
             Message::SnapshotRequest(request) => self.on_snapshot_request(from, request, effects),
             Message::SnapshotChunk(chunk) => self.replica.on_chunk(now, from, chunk, effects),
-            Message::Prepare(_)
+            Message::Suspicion(_)
+            | Message::Prepare(_)
             | Message::Promise(_)
             | Message::Accept(_)
             | Message::Accepted(_)

@@ -7,6 +7,7 @@
 //! does to the streams.
 
 mod attempts;
+mod suspicions;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{Hash, Hasher};
@@ -15,11 +16,12 @@ use std::time::Duration;
 use rand::SeedableRng;
 use rand_xoshiro::Xoshiro256PlusPlus;
 
+use self::suspicions::Suspicions;
 use super::super::acceptor::{Acceptor, Outbid};
 use super::super::config::{Membership, NodeConfig, Profile};
 use super::super::decree::{Answer, Ballot, Decree};
 use super::super::detector::{Detector, Liveness, Rest};
-use super::super::message::{self, Accept, Accepted, Message, Promise};
+use super::super::message::{self, Accept, Accepted, Message, Promise, Suspicion};
 use super::super::placement::Placement;
 use super::super::proposer::Proposer;
 use super::super::{Planted, SyncMark};
@@ -37,6 +39,9 @@ pub(super) struct Succession {
     acceptor: Acceptor,
     proposer: Proposer,
     detector: Detector,
+    suspicions: Suspicions,
+    /// When this node may report its suspects again.
+    report_at: Monotonic,
     /// This node has restarted in the epoch. The epoch must end before this node coordinates again.
     is_resumed: bool,
     /// The same holds for a coordinator that is no member.
@@ -140,6 +145,8 @@ impl Succession {
             acceptor: Acceptor::new(),
             proposer: Proposer::new(config.id),
             detector,
+            suspicions: Suspicions::default(),
+            report_at: Monotonic(0),
             is_resumed: false,
             has_stranded: false,
             aim: None,
@@ -171,7 +178,13 @@ impl Succession {
         self.look_at = now;
     }
 
-    /// The detector, for a host whose groups share one [`Liveness`].
+    /// Notes which coordinators another member suspects.
+    pub(super) fn on_suspicion(&mut self, member: NodeId, suspicion: Suspicion, now: Monotonic) {
+        assert!(self.ending.is_member(member), "only members may say this");
+        self.suspicions.on_report(member, suspicion.suspects, now);
+        self.look_at = now;
+    }
+
     pub(super) fn detector(&mut self) -> &mut Detector {
         &mut self.detector
     }
@@ -307,8 +320,10 @@ impl Succession {
         liveness: &Liveness,
         behind: impl IntoIterator<Item = (NodeId, Duration)>,
         now: Monotonic,
+        profile: &Profile,
     ) {
-        self.detector.on_compared(liveness, behind, now);
+        let unresponsive = self.detector.unresponsive(liveness, &self.ending, now, profile);
+        self.detector.on_compared(liveness, behind, &unresponsive, now);
     }
 
     /// Notes that the stream of `node` has come to its end.
@@ -509,6 +524,8 @@ impl Succession {
             acceptor,
             proposer,
             detector,
+            suspicions,
+            report_at,
             is_resumed,
             has_stranded,
             aim,
@@ -523,7 +540,7 @@ impl Succession {
         } = self;
         detector.fingerprint(liveness, state);
         (ending, acceptor, proposer, is_resumed, aim, held, asked).hash(state);
-        (votes, has_stranded).hash(state);
+        (votes, has_stranded, suspicions, report_at).hash(state);
         (look_at, try_at, say_at, attempts).hash(state);
     }
 }

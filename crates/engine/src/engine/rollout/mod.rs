@@ -19,6 +19,7 @@ mod voiding;
 use super::context::Context;
 use super::messages::Effect;
 use super::peer::DeployMessage;
+use crate::legacy::frames::Format;
 use builds::{Builds, LOOK_EVERY, SwitchStep};
 use fitness::{Fitness, Own};
 use following::Following;
@@ -118,6 +119,9 @@ impl<C> Deploys<C> {
         }
         // Only the nodes of a cluster have builds, and distances between them.
         cx.root.allow_lead();
+        if cx.frame_format() == Format::Current {
+            cx.root.enable_pre_vote();
+        }
         cx.note_silent_members(now.monotonic);
         self.fitness.poll(cx, &own, now, effects);
         self.stuck.poll(cx, &self.following, own.watchdog, now, effects);

@@ -8,9 +8,10 @@ use rand::RngExt;
 use super::{Aim, Succession};
 use crate::config::Profile;
 use crate::detector::Liveness;
-use crate::message::{Accept, Message, Prepare, Promise};
+use crate::message::{Accept, Message, Prepare, Promise, Suspicion};
 use crate::proposer::{Goal, Proposal};
 use plimsoll_core::id::NodeId;
+use plimsoll_core::quorum::majority;
 use plimsoll_core::time::Monotonic;
 
 impl Succession {
@@ -29,11 +30,12 @@ impl Succession {
         self.proposer.on_time(now);
         if !self.proposer.is_busy() && now >= self.look_at.min(self.try_at) {
             self.look(liveness, now, profile);
+            self.report_suspects(liveness, now, profile, said);
         }
         let Some(proposal) = self.proposer.proposal().filter(|_| now >= self.say_at) else {
             return;
         };
-        self.say_at = now.plus(profile.retransmit_min.max(profile.active_tick * 4));
+        self.say_at = now.plus(repeat_after(profile));
         // This node's own promise comes first. So it is durable before any other node hears of the
         // ballot, and a node that restarts never uses a ballot twice.
         let is_ballot_durable = !matches!(proposal, Proposal::Prepare(..)) || !self.proposer.awaits(self.own);
@@ -90,6 +92,45 @@ impl Succession {
         }
     }
 
+    /// Tells the other members which coordinators this one suspects. It does so even if it hears no
+    /// majority, because a proposer that hears it may.
+    fn report_suspects(
+        &mut self,
+        liveness: &Liveness,
+        now: Monotonic,
+        profile: &Profile,
+        said: &mut Vec<(NodeId, Message)>,
+    ) {
+        if !liveness.has_pre_vote {
+            return;
+        }
+        let suspects = self
+            .detector
+            .suspects(liveness, &self.ending, self.is_fenced(), now, profile);
+        if suspects.is_empty() {
+            return;
+        }
+        // Each report makes its receivers check, so without this pause they would answer each other
+        // without end.
+        if now >= self.report_at {
+            self.report_at = now.plus(repeat_after(profile));
+            let epoch = self.ending.epoch;
+            let report = Message::Suspicion(Suspicion { epoch, suspects });
+            let others = self.ending.members.iter().filter(|member| **member != self.own);
+            said.extend(others.map(|member| (*member, report.clone())));
+        }
+        self.look_at = self.look_at.min(self.report_at);
+    }
+
+    /// Whether this node may propose to remove a coordinator that it suspects.
+    fn may_remove(&self, liveness: &Liveness, suspect: NodeId, now: Monotonic, profile: &Profile) -> bool {
+        // A fenced epoch must end anyway, and members that are not fenced yet judge by other signs.
+        if !liveness.has_pre_vote || self.is_fenced() {
+            return true;
+        }
+        1 + self.suspicions.count(suspect, now, profile) >= majority(self.ending.members.len())
+    }
+
     /// When [`Succession::on_time`] may next have something to do.
     pub(in crate::node) fn wake_at(&self) -> Monotonic {
         if !self.ending.is_member(self.own) {
@@ -107,8 +148,9 @@ impl Succession {
     /// fenced, a coordinator has restarted in it, or another epoch was requested here.
     fn wish(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> Option<Goal> {
         let alive = || {
+            let may_remove = |suspect| self.may_remove(liveness, suspect, now, profile);
             self.detector
-                .wish(liveness, &self.ending, self.is_fenced(), now, profile)
+                .wish(liveness, &self.ending, self.is_fenced(), may_remove, now, profile)
         };
         if let Some(Aim {
             members,
@@ -196,4 +238,9 @@ impl Succession {
             .on_answer(answered, &self.ending, now, patience, is_missed);
         self.say_at = now;
     }
+}
+
+/// The time after which a message of an epoch change is sent again.
+fn repeat_after(profile: &Profile) -> Duration {
+    profile.retransmit_min.max(profile.active_tick * 4)
 }

@@ -66,3 +66,53 @@ fn others_hear_of_a_ballot_once_the_own_promise_is_durable() {
     }
     assert!(said.iter().all(|(to, _)| *to == own), "{said:?}");
 }
+
+#[test]
+fn a_coordinator_is_removed_only_while_a_majority_suspects_it() {
+    let (own, nodes) = (node(1), [1, 2, 3, 4, 5].map(node));
+    let ending = Membership::new(Epoch::FIRST, nodes, nodes).unwrap();
+    let config = config(own);
+    let mut succession = Succession::new(&config, &ending, Monotonic(0));
+    let mut liveness = Liveness::of(own, &ending, Monotonic(0));
+    liveness.has_pre_vote = true;
+    let suspicion = |suspects: &[u32]| Suspicion {
+        epoch: Epoch::FIRST,
+        suspects: suspects.iter().copied().map(node).collect(),
+    };
+    let reports = [(10, 2, &[4][..]), (300, 3, &[4]), (310, 2, &[3]), (320, 2, &[4])];
+    let mut said = Vec::new();
+    for (ms, member, suspects) in reports {
+        let now = Monotonic(ms * 1_000);
+        assert!(
+            said.iter()
+                .all(|(_, message)| *message == Message::Suspicion(suspicion(&[4, 5])))
+        );
+        [4, 5]
+            .into_iter()
+            .for_each(|gone| succession.on_gone(&mut liveness, node(gone), now));
+        succession.on_suspicion(node(member), suspicion(suspects), now);
+        succession.on_time(&liveness, now, &config.profile, &mut said);
+    }
+    assert!(matches!(said.last(), Some((_, Message::Prepare(_)))), "{said:?}");
+
+    let ballot = Ballot {
+        round: 1,
+        proposer: own,
+    };
+    for member in [1, 2, 3] {
+        let answer = Answer {
+            positions: Vec::new(),
+            clock: Hlc::ZERO,
+            accepted: None,
+            evaluated: Hlc::ZERO,
+        };
+        let epoch = Epoch::FIRST;
+        let promise = Promise { epoch, ballot, answer };
+        succession.on_promise(&liveness, node(member), promise, Monotonic(320_000), &config.profile);
+    }
+    succession.on_time(&liveness, Monotonic(320_000), &config.profile, &mut said);
+    let Some((_, Message::Accept(accept))) = said.last() else {
+        panic!("{said:?}");
+    };
+    assert_eq!(accept.decree.coordinators, [1, 2, 3, 5].map(node));
+}

@@ -238,6 +238,13 @@ impl Network {
         self.links[from * self.node_count + to].is_severed = true;
     }
 
+    /// Makes a link lossy or slow in one direction, from `from_us` on and for good.
+    pub(crate) fn degrade(&mut self, from: usize, to: usize, from_us: u64, loss: f64, delay_us: u64) {
+        let until_us = u64::MAX;
+        let link = &mut self.links[from * self.node_count + to];
+        link.poor.push((Window { from_us, until_us }, loss, delay_us));
+    }
+
     /// When the last frame arrives that is on its way over this link.
     pub(crate) fn drained_us(&self, from: usize, to: usize) -> u64 {
         self.links[from * self.node_count + to].last_us

@@ -6,6 +6,7 @@
 
 mod busy;
 pub(crate) mod judge;
+mod latency;
 mod spans;
 
 use std::collections::BTreeMap;
@@ -31,7 +32,7 @@ use crate::swarm;
 use crate::topology::Topology;
 use crate::world::subscriber::Neighbours;
 use crate::world::{
-    Breach, Content, Crash, DiskSample, Ending, MessageCounts, NodeSummary, Progress, Run, TraceEntry, World,
+    Breach, Content, Crash, DiskSample, Ending, MessageCounts, NodeSummary, Pauses, Progress, Run, TraceEntry, World,
 };
 
 /// A finished run.
@@ -52,6 +53,8 @@ pub struct Finished {
     /// For each crash of a coordinator, the time from it until the next epoch had its first answer,
     /// in virtual microseconds.
     pub recoveries_us: Vec<Range<u64>>,
+    /// The times in which clients waited, and nothing got an outcome.
+    pub pauses: Pauses,
     /// The first rule that a node broke, of those that the world itself checks.
     pub first_breach: Option<Breach>,
     /// The crashes, in the order of time.
@@ -108,6 +111,9 @@ pub fn run(
     };
     let mut verdicts = judge::judge(scenario, &outcome, &recorder, final_reads_unanswered, replicated);
     judge::require_progress(&mut verdicts, scenario, &recorder, &stalls.borrow());
+    if let Some(verdict) = latency::judge(scenario, &topology, &outcome.sick_since_us, &recorder.history) {
+        verdicts.insert("latency", verdict);
+    }
     let facts = RunFacts {
         scenario: name.to_owned(),
         seed,
@@ -127,6 +133,7 @@ pub fn run(
         epochs_us: outcome.epochs.iter().map(|(begun_us, _)| *begun_us).collect(),
         recoveries_us: recoveries(&outcome, &recorder.history),
         watermarks: outcome.watermarks,
+        pauses: outcome.pauses,
         first_breach: outcome.breaches.into_iter().next(),
         crashes: outcome.crashes,
         nodes: outcome.nodes,

@@ -54,6 +54,10 @@ pub struct Summary {
     /// The time from the crash of a coordinator to the first answer of the next epoch, over all
     /// runs.
     pub recovery_ms: Recovery,
+    /// The times in which the clients of healthy nodes got no outcome from a group, without an excuse.
+    pub pause_ms: Recovery,
+    /// The share of the virtual time in which a pause was excused.
+    pub excused_share: f64,
     /// The longest recovery of each of the runs with the longest ones, longest first.
     pub slowest_recoveries: Vec<SlowRecovery>,
     /// The verdict of each run, by seed.
@@ -82,6 +86,21 @@ pub struct Recovery {
     pub p99: f64,
     /// The longest.
     pub max: f64,
+}
+
+impl Recovery {
+    fn of(mut times_us: Vec<u64>) -> Self {
+        times_us.sort_unstable();
+        let at = |share: f64| {
+            let place = (times_us.len() as f64 * share).ceil() as usize;
+            times_us.get(place.saturating_sub(1)).map_or(0.0, |us| *us as f64 / 1e3)
+        };
+        Self {
+            p50: at(0.5),
+            p99: at(0.99),
+            max: at(1.0),
+        }
+    }
 }
 
 /// One recovery from the crash of a coordinator.
@@ -190,18 +209,13 @@ fn summarize(name: &str, scenario: &Scenario, ends: Vec<End>, replay: impl Fn(u6
     for (kind, times) in outcomes.iter().flat_map(|outcome| &outcome.finished.report.faults) {
         *faults.entry(kind.clone()).or_default() += times;
     }
-    let mut recoveries: Vec<u64> = outcomes
+    let recoveries: Vec<u64> = outcomes
         .iter()
         .flat_map(|outcome| &outcome.finished.recoveries_us)
         .map(|recovery| recovery.end - recovery.start)
         .collect();
-    recoveries.sort_unstable();
-    let at = |share: f64| {
-        let place = (recoveries.len() as f64 * share).ceil() as usize;
-        recoveries
-            .get(place.saturating_sub(1))
-            .map_or(0.0, |us| *us as f64 / 1e3)
-    };
+    let pauses = || outcomes.iter().map(|outcome| &outcome.finished.pauses);
+    let excused_us: u64 = pauses().map(|pauses| pauses.excused_us).sum();
     let virtual_us: u64 = outcomes.iter().map(|outcome| outcome.finished.virtual_us).sum();
     let expected = scenario.swarm.iter().flat_map(|swarm| &swarm.classes).filter(|class| {
         // No node can join where there is no spare node.
@@ -229,17 +243,15 @@ fn summarize(name: &str, scenario: &Scenario, ends: Vec<End>, replay: impl Fn(u6
         stages_runs_max: reports().map(|report| report.asides.stages.1).max().unwrap_or_default(),
         faults,
         rare_states: rare_states(outcomes),
-        recovery_ms: Recovery {
-            p50: at(0.5),
-            p99: at(0.99),
-            max: at(1.0),
-        },
+        recoveries: recoveries.len(),
+        recovery_ms: Recovery::of(recoveries),
+        pause_ms: Recovery::of(pauses().flat_map(|pauses| pauses.lengths_us.clone()).collect()),
+        excused_share: excused_us as f64 / virtual_us.max(1) as f64,
         slowest_recoveries: slowest_recoveries(outcomes, &replay),
         judgements,
         failures,
         undecided: undecided.map(|report| replay(report.seed)).collect(),
         never_happened,
-        recoveries: recoveries.len(),
     }
 }
 
@@ -335,6 +347,11 @@ impl Summary {
             self.virtual_hours,
             self.epoch_changes,
             self.recoveries,
+        );
+        let Recovery { p50, p99, max } = self.pause_ms;
+        text += &format!(
+            "pauses         p50 {p50:.0} ms, p99 {p99:.0} ms, max {max:.0} ms; {:.1} % of the time is excused\n",
+            100.0 * self.excused_share
         );
         if self.stages_runs_max > 1 {
             text += &format!(

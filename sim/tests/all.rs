@@ -22,6 +22,7 @@ mod kit_seats;
 mod kit_staged;
 mod late_rules;
 mod majority;
+mod minority;
 mod moves;
 mod open;
 mod outages;

@@ -52,6 +52,21 @@ fn a_stall_that_ends_is_reported_and_fails_only_a_run_that_asks() {
 }
 
 #[test]
+fn a_node_that_is_only_slow_or_has_a_wrong_clock_excuses_no_stall() {
+    for fault in [
+        "clock_step = [{ place = 2, at_s = 0.5, by_ms = 1 }]",
+        "link = [{ from = 2, to = 3, delay_ms = 5 }]",
+        "slow = [{ place = 2, part = 'disk', factor = 2, from_s = 0, until_s = 15 }]",
+    ] {
+        let mut scenario = with_paused(&[1], 600_000);
+        let pause = std::mem::take(&mut scenario.faults.pause);
+        scenario.faults = toml::from_str(fault).unwrap();
+        scenario.faults.pause = pause;
+        assert_eq!(report(&scenario, true).checks["progress"], Judgement::Fail, "{fault}");
+    }
+}
+
+#[test]
 fn neither_a_failover_nor_a_lost_majority_is_a_stall() {
     for paused in [&[1][..], &[1, 2]] {
         let report = report(&with_paused(paused, 800), true);

@@ -362,6 +362,8 @@ mod tests {
 
     fn run(ending: Ending, breaches: Vec<Breach>) -> Run {
         Run {
+            pauses: Default::default(),
+            sick_since_us: BTreeMap::new(),
             links_busy_us: Vec::new(),
             threads: Vec::new(),
             trace_hash: 0,

@@ -49,6 +49,22 @@ struct Impaired {
     until_s: f64,
     /// Whether the node crashes and starts again.
     is_restart: bool,
+    /// Until when it is cut off, or runs without being able to take part. Whether it is down or
+    /// paused is observed instead.
+    absent_until_s: f64,
+}
+
+/// What a fault does to a node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Harm {
+    /// It crashes and starts again.
+    Restart,
+    /// It keeps crashing until an operator helps.
+    Poison,
+    /// It cannot take part, even while it runs.
+    Absence,
+    /// It takes part while it runs, if only slowly.
+    Hindrance,
 }
 
 /// Checks that the faults of a valid scenario stay within the budget.
@@ -89,6 +105,12 @@ impl Health {
             .iter()
             .filter(|one| (one.from_s..one.until_s).contains(&moment_s));
         now.map(|one| one.node).collect()
+    }
+
+    /// The nodes that the plan cuts off or keeps from taking part, apart from crashes and pauses.
+    pub(crate) fn absent_at(&self, moment_s: f64) -> BTreeSet<usize> {
+        let is_absent = |one: &&Impaired| (one.from_s..one.absent_until_s).contains(&moment_s);
+        self.impaired.iter().filter(is_absent).map(|one| one.node).collect()
     }
 
     /// Whether every group has a majority without these nodes.
@@ -246,13 +268,17 @@ impl Ledger {
     fn impaired(&self, scenario: &Scenario) -> Vec<Impaired> {
         let faults = &scenario.faults;
         let mut impaired = Vec::new();
-        let mut add = |place: &Place, from_s: f64, until_s: f64, is_restart: bool| {
+        let mut add = |place: &Place, from_s: f64, until_s: f64, harm: Harm| {
             let nodes = self.topology.nodes_at(place).into_iter();
             impaired.extend(nodes.map(|node| Impaired {
                 node,
                 from_s,
                 until_s,
-                is_restart,
+                is_restart: matches!(harm, Harm::Restart | Harm::Poison),
+                absent_until_s: match harm {
+                    Harm::Poison | Harm::Absence => until_s - CATCHING_UP_S,
+                    Harm::Restart | Harm::Hindrance => from_s,
+                },
             }));
         };
         for crash in &faults.crash {
@@ -261,17 +287,27 @@ impl Ledger {
             let until_s = crash
                 .restart_after_s
                 .map_or(f64::INFINITY, |after_s| latest_s + after_s + CATCHING_UP_S);
-            add(&crash.place, crash.at_s, until_s, crash.restart_after_s.is_some());
+            let harm = if until_s.is_finite() {
+                Harm::Restart
+            } else {
+                Harm::Hindrance
+            };
+            add(&crash.place, crash.at_s, until_s, harm);
         }
         for loss in &faults.lose_disk {
-            add(&loss.place, loss.at_s, f64::INFINITY, false);
+            add(&loss.place, loss.at_s, f64::INFINITY, Harm::Absence);
         }
         for copy in &faults.copy_disk {
-            add(&copy.place, copy.copied_s, f64::INFINITY, false);
+            add(&copy.place, copy.copied_s, f64::INFINITY, Harm::Absence);
         }
         for poison in &faults.poison {
             for node in &poison.nodes {
-                add(&Place::Node(*node), poison.at_s, poison.mended_s + CATCHING_UP_S, true);
+                add(
+                    &Place::Node(*node),
+                    poison.at_s,
+                    poison.mended_s + CATCHING_UP_S,
+                    Harm::Poison,
+                );
             }
         }
         for disk in &faults.disk {
@@ -283,28 +319,38 @@ impl Ledger {
                 // The damage may be found at any time, and may be in the log.
                 DiskFault::Rot | DiskFault::RotLast => f64::INFINITY,
             };
-            add(&disk.place, disk.at_s, until_s, false);
+            let harm = if disk.fault == DiskFault::Full {
+                Harm::Absence
+            } else {
+                Harm::Hindrance
+            };
+            add(&disk.place, disk.at_s, until_s, harm);
         }
         for pause in &faults.pause {
             add(
                 &pause.place,
                 pause.at_s,
                 pause.at_s + pause.for_s + CATCHING_UP_S,
-                false,
+                Harm::Hindrance,
             );
         }
         // A transaction that takes long delays its own replica, and no other.
         for slow in faults.slow.iter().filter(|slow| slow.part != SlowPart::Thunk) {
-            add(&slow.place, slow.from_s, slow.until_s + CATCHING_UP_S, false);
+            add(&slow.place, slow.from_s, slow.until_s + CATCHING_UP_S, Harm::Hindrance);
         }
         for cut in &faults.cut {
             // It is enough to count one end: without it all others reach each other.
             let until_s = cut.until_s.map_or(f64::INFINITY, |until_s| until_s + CATCHING_UP_S);
-            add(&cut.from, cut.from_s, until_s, false);
+            add(&cut.from, cut.from_s, until_s, Harm::Absence);
         }
         for link in &faults.link {
             let until_s = link.until_s.map_or(f64::INFINITY, |until_s| until_s + CATCHING_UP_S);
-            add(&link.from, link.from_s, until_s, false);
+            let harm = if link.loss > CHANCE_MAX {
+                Harm::Absence
+            } else {
+                Harm::Hindrance
+            };
+            add(&link.from, link.from_s, until_s, harm);
         }
         for (number, step) in faults.clock_step.iter().enumerate() {
             let back = faults.clock_step[number + 1..]
@@ -317,7 +363,7 @@ impl Ledger {
                 // A clock that stays wrong counts against the minority for ever: the clocks of the
                 // others give the time.
                 let until_s = back.map_or(f64::INFINITY, |back| back.at_s + CATCHING_UP_S);
-                add(&step.place, step.at_s, until_s, false);
+                add(&step.place, step.at_s, until_s, Harm::Hindrance);
             }
         }
         for change in &faults.change {
@@ -326,7 +372,7 @@ impl Ledger {
             let is_move =
                 self.topology.layout().is_some() && change.joins.is_some_and(|joins| joins as usize <= self.members);
             if let Some(leaves) = change.leaves.filter(|_| !is_move) {
-                add(&Place::Node(leaves), change.at_s, f64::INFINITY, false);
+                add(&Place::Node(leaves), change.at_s, f64::INFINITY, Harm::Absence);
             }
         }
         impaired

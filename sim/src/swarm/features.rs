@@ -3,7 +3,7 @@
 use plimsoll_workload::random::Seed;
 use plimsoll_workload::{Arrivals, Distribution, WorkloadConfig, WorkloadKind};
 
-use crate::scenario::{ClientKind, Scenario, SwarmWorld};
+use crate::scenario::{ClientKind, FaultsConfig, Scenario, SwarmWorld};
 use crate::world::consumer::OWN_TABLE;
 use crate::world::sickness::{has_room_for_sickness, make_room_for_sickness};
 
@@ -15,6 +15,11 @@ const LATE_RULES: f64 = 0.6;
 const UPGRADE: f64 = 0.4;
 const LASTING_FAULT: f64 = 1.0 / 3.0;
 const LIBRARY_CLIENT: f64 = 0.5;
+
+/// This share of the seeds with lasting faults has no others, and an open load of this length, whose
+/// latency is judged.
+const OPEN_LOAD: f64 = 0.5;
+const OPEN_LOAD_S: f64 = 30.0;
 
 /// A quorum read succeeds only between writes. So in this share of the seeds with the library's
 /// client, nearly all calls are reads.
@@ -47,11 +52,33 @@ pub(super) fn draw(scenario: &mut Scenario, world: SwarmWorld, seed: Seed) {
         if wants_lasting_fault && !scenario.faults.beyond_budget {
             make_room_for_sickness(&mut scenario.faults);
         }
-        if scenario.world.groups.is_some() {
+        if wants_lasting_fault && can_judge_latency(scenario) && seed.stream("swarm.latency").chance(OPEN_LOAD) {
+            open_the_load(scenario);
+        } else if scenario.world.groups.is_some() {
             contend(&mut scenario.workload, seed);
         }
     }
     scenario.faults.lasting |= wants_lasting_fault && has_room_for_sickness(scenario);
+}
+
+/// Whether some region stays healthy, and calls do not wait for each other's reservations.
+fn can_judge_latency(scenario: &Scenario) -> bool {
+    let is_staged = matches!(scenario.workload.kind, WorkloadKind::Cycle | WorkloadKind::Mixed);
+    scenario.world.regions.len() > 1 && !is_staged && !scenario.faults.beyond_budget
+}
+
+/// Leaves the lasting faults as the only reason for a slow or failed call.
+fn open_the_load(scenario: &mut Scenario) {
+    scenario.faults = FaultsConfig {
+        hosts_live: scenario.faults.hosts_live,
+        ..FaultsConfig::default()
+    };
+    scenario.world.load_s = OPEN_LOAD_S;
+    let workload = &mut scenario.workload;
+    workload.arrivals = Arrivals::Open { rate_per_s: 2.0 };
+    workload.keys = 2_000;
+    workload.roaming_clients = 0;
+    workload.id_age_ms_max = 0.0;
 }
 
 fn draw_client(scenario: &mut Scenario, seed: Seed) {

@@ -8,6 +8,7 @@ use plimsoll_workload::check::ReplicaTrace;
 
 use super::host::Host;
 use super::outcome::{Content, Ending, Run};
+use super::sickness::Sickness;
 use super::{Phase, World};
 use crate::port::Clients;
 
@@ -96,6 +97,8 @@ impl<C: Clients> World<C> {
         }
         breaches.sort_by_key(|breach| breach.time_us);
         let run = Run {
+            sick_since_us: self.sickness.iter().flat_map(Sickness::since_us).collect(),
+            pauses: self.stalls.pauses,
             trace_hash: self.trace.hash(),
             events: self.trace.total(),
             event_counts: self.trace.counts().to_vec(),

@@ -53,7 +53,7 @@ impl<C: Clients> World<C> {
             Some(Excuse::AwaitedBuild)
         } else {
             self.members()
-                .any(|host| self.has_bad_build(host))
+                .any(|host| self.has_bad_build(host) && host.installed_build() == self.last_active_build())
                 .then_some(Excuse::BadBuild)
         }
     }

@@ -77,7 +77,8 @@ pub(crate) use host::Glance;
 pub use machines::ThreadSummary;
 pub(crate) use observed::Observed;
 pub use outcome::{
-    Breach, Content, DISK_SAMPLE_US, DiskSample, Ending, MessageCounts, NodeSummary, Progress, Rule, Run, SAMPLE_US,
+    Breach, Content, DISK_SAMPLE_US, DiskSample, Ending, MessageCounts, NodeSummary, Pauses, Progress, Rule, Run,
+    SAMPLE_US,
 };
 
 use event::{Event, Trace, content_of};
@@ -263,7 +264,7 @@ impl<C: Clients> World<C> {
             world.let_rot(damage, seed.stream("rot"));
         }
         if scenario.faults.lasting {
-            world.let_sicken(seed.stream("sickness"));
+            world.let_sicken(&scenario.workload.arrivals, seed.stream("sickness"));
         }
         if scenario.features.late_rules {
             world.add_rules_late(seed.stream("late-rules"));

@@ -59,6 +59,10 @@ pub struct Run {
     /// Rules that a node broke and the world itself noticed, in the order of time. Empty in a
     /// correct run.
     pub breaches: Vec<Breach>,
+    /// The times in which clients waited, and nothing got an outcome.
+    pub pauses: Pauses,
+    /// The nodes that had a fault to the end, by their places, each with when it began.
+    pub sick_since_us: BTreeMap<usize, u64>,
     /// The last events, oldest first.
     pub last_events: Vec<TraceEntry>,
 }
@@ -210,4 +214,14 @@ pub struct Progress {
     pub events: u64,
     /// Answers that reached clients so far.
     pub answers: u64,
+}
+
+/// The times in which the clients of healthy nodes waited for a group, and it gave no outcome. They
+/// are multiples of [`SAMPLE_US`].
+#[derive(Clone, Debug, Default)]
+pub struct Pauses {
+    /// How long each lasted, not counting the time in which it was excused.
+    pub lengths_us: Vec<u64>,
+    /// For how long any was excused.
+    pub excused_us: u64,
 }

@@ -277,7 +277,8 @@ impl Outside {
                     self.messages.succession += 1;
                     self.proposers.entry(prepare.epoch).or_default().insert(from);
                 }
-                Message::Prepare(_)
+                Message::Suspicion(_)
+                | Message::Prepare(_)
                 | Message::Promise(_)
                 | Message::Accept(_)
                 | Message::Accepted(_)

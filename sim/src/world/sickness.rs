@@ -1,8 +1,11 @@
-//! A fault of one node that lasts to the end of the run, and that nobody repairs.
+//! Faults of a whole minority that last to the end of the run, and that nobody repairs.
 //!
-//! It strikes where it hurts most: the only node of the active build, if there is one in time, or
-//! else a coordinator. From then on the run waits for nothing from that node.
+//! They strike where it hurts most: the only node of the active build, if there is one in time, or
+//! else coordinators. From then on the run waits for nothing from those nodes.
 
+use std::collections::BTreeSet;
+
+use plimsoll_workload::Arrivals;
 use plimsoll_workload::random::Stream;
 
 use super::World;
@@ -13,6 +16,11 @@ use crate::scenario::{DiskFault, ExpectConfig, FaultsConfig, Scenario, SlowPart}
 
 /// No sync of a disk that is this much slower ends within a run.
 const HUNG: f64 = 1e7;
+
+/// The share of frames that a lossy link loses, and the delay that a slow one adds, at most. The
+/// least is half of that.
+const LOSS_MAX: f64 = 0.8;
+const DELAY_MAX_US: u64 = 1_000_000;
 
 /// For this long the fault waits for a moment at which one node has the active build.
 const LURKS_US: u64 = 2_500_000;
@@ -31,11 +39,13 @@ enum Ailment {
     Deaf,
     Mute,
     CutOff,
+    SlowLinks,
+    LossyLinks,
 }
 
 impl Ailment {
     /// Those after which the node is still heard are drawn more often.
-    const DRAWN: [Self; 9] = [
+    const DRAWN: [Self; 13] = [
         Self::HungDisk,
         Self::HungDisk,
         Self::FullDisk,
@@ -45,6 +55,10 @@ impl Ailment {
         Self::Deaf,
         Self::Mute,
         Self::CutOff,
+        Self::SlowLinks,
+        Self::SlowLinks,
+        Self::LossyLinks,
+        Self::LossyLinks,
     ];
 
     fn name(self) -> &'static str {
@@ -53,18 +67,32 @@ impl Ailment {
             Self::FullDisk => "lasting-full-disk",
             Self::CrashLoop => "lasting-crash-loop",
             Self::Deaf | Self::Mute | Self::CutOff => "lasting-cut",
+            Self::SlowLinks => "lasting-slow-links",
+            Self::LossyLinks => "lasting-lossy-links",
         }
     }
 }
 
 pub(super) struct Sickness {
     random: Stream,
-    ailment: Ailment,
     /// When it strikes at the earliest, or has struck.
     from_us: u64,
     lasts_us: u64,
-    victim: Option<usize>,
+    victims: Vec<Victim>,
+}
+
+struct Victim {
+    node: usize,
+    ailment: Ailment,
+    since_us: u64,
     next_crash_us: u64,
+}
+
+impl Sickness {
+    /// The sick nodes, each with the start of its fault.
+    pub(super) fn since_us(&self) -> impl Iterator<Item = (usize, u64)> {
+        self.victims.iter().map(|victim| (victim.node, victim.since_us))
+    }
 }
 
 /// Removes the faults that impair a node for good, or that need all others to be healthy.
@@ -90,20 +118,24 @@ pub(crate) fn has_room_for_sickness(scenario: &Scenario) -> bool {
 }
 
 impl<C: Clients> World<C> {
-    /// Gives one node a fault that lasts, if the others are a majority.
-    pub(super) fn let_sicken(&mut self, mut random: Stream) {
+    /// Gives as many nodes a fault that lasts as leave a majority in every group.
+    pub(super) fn let_sicken(&mut self, arrivals: &Arrivals, mut random: Stream) {
+        let from_us = match arrivals {
+            // Most of the load is left for judging its latency.
+            Arrivals::Open { .. } => self.load_us / 10 + random.below(self.load_us / 10),
+            Arrivals::Closed { .. } => self.load_us / 5 + random.below(self.load_us / 2),
+        };
         self.sickness = Some(Sickness {
-            ailment: Ailment::DRAWN[random.below(Ailment::DRAWN.len() as u64) as usize],
-            from_us: self.load_us / 5 + random.below(self.load_us / 2),
+            from_us,
             lasts_us: if random.chance(0.1) { LONG_US } else { SHORT_US },
-            victim: None,
-            next_crash_us: 0,
+            victims: Vec::new(),
             random,
         });
     }
 
     pub(super) fn is_sick(&self, node: usize) -> bool {
-        self.sickness.as_ref().is_some_and(|own| own.victim == Some(node))
+        let mut victims = self.sickness.iter().flat_map(|own| &own.victims);
+        victims.any(|victim| victim.node == node)
     }
 
     /// Whether the load has to go on for the fault's sake.
@@ -125,31 +157,40 @@ impl<C: Clients> World<C> {
         let Some(mut own) = self.sickness.take_if(|own| own.from_us <= time_us) else {
             return;
         };
-        if own.victim.is_none()
-            && let Some(victim) = self.choose_sick(time_us, &mut own)
-        {
-            tracing::info!(time_us, node = %self.hosts[victim].id(), ailment = ?own.ailment, "a fault begins to last");
-            self.afflict(victim, own.ailment);
-            self.count(own.ailment.name());
-            (own.victim, own.from_us) = (Some(victim), time_us);
-        }
-        if let (Some(node), Ailment::CrashLoop) = (own.victim, own.ailment)
-            && own.next_crash_us <= time_us
-        {
-            let down_us = 20_000 + own.random.below(1_000_000);
-            own.next_crash_us = time_us + down_us + own.random.below(1_500_000);
-            let crash = Fault::Crash {
+        // One node in each sample, because the others may be down at the moment.
+        if let Some(node) = self.choose_sick(time_us, &mut own) {
+            let ailment = Ailment::DRAWN[own.random.below(Ailment::DRAWN.len() as u64) as usize];
+            tracing::info!(time_us, node = %self.hosts[node].id(), ?ailment, "a fault begins to last");
+            self.afflict(node, ailment, time_us, &mut own.random);
+            self.count(ailment.name());
+            own.from_us = time_us;
+            own.victims.push(Victim {
                 node,
-                trigger: Trigger::Now,
-                restart_after_us: Some(down_us),
-            };
-            self.on_fault(time_us, crash);
+                ailment,
+                since_us: time_us,
+                next_crash_us: time_us,
+            });
+        }
+        for victim in &mut own.victims {
+            if victim.ailment == Ailment::CrashLoop && victim.next_crash_us <= time_us {
+                let down_us = 20_000 + own.random.below(1_000_000);
+                victim.next_crash_us = time_us + down_us + own.random.below(1_500_000);
+                let crash = Fault::Crash {
+                    node: victim.node,
+                    trigger: Trigger::Now,
+                    restart_after_us: Some(down_us),
+                };
+                self.on_fault(time_us, crash);
+            }
         }
         self.sickness = Some(own);
     }
 
     fn choose_sick(&self, time_us: u64, own: &mut Sickness) -> Option<usize> {
-        let candidates = self.members().filter(|host| self.stalls.can_spare(host.place()));
+        let sick = BTreeSet::from_iter(own.victims.iter().map(|victim| victim.node));
+        let can_spare =
+            |node: usize| !sick.contains(&node) && self.stalls.can_spare(&(&sick | &BTreeSet::from([node])));
+        let candidates = self.members().filter(|host| can_spare(host.place()));
         let mut candidates = Vec::from_iter(candidates.filter(|host| host.is_up(time_us)));
         candidates.sort_by_cached_key(|_| own.random.bits());
         let evaluators = Vec::from_iter(candidates.iter().filter(|host| host.has_active_build(time_us)));
@@ -159,16 +200,29 @@ impl<C: Clients> World<C> {
         }
         let coordinates = |host: &&&Host| host.membership().is_some_and(|all| all.is_coordinator(host.id()));
         let chosen = candidates.iter().find(coordinates).or(candidates.first())?;
-        (self.operator.is_none() || own.from_us + LURKS_US <= time_us).then_some(chosen.place())
+        let has_waited = self.operator.is_none() || !sick.is_empty() || own.from_us + LURKS_US <= time_us;
+        has_waited.then_some(chosen.place())
     }
 
-    fn afflict(&mut self, node: usize, ailment: Ailment) {
+    fn afflict(&mut self, node: usize, ailment: Ailment, time_us: u64, random: &mut Stream) {
+        let others = (0..self.outside.topology.node_count()).filter(|other| *other != node);
         match ailment {
             Ailment::HungDisk => self.hosts[node].slow(SlowPart::Disk, HUNG, &mut self.outside),
             Ailment::FullDisk => self.hosts[node].befall(DiskFault::Full),
             Ailment::CrashLoop => {}
+            Ailment::SlowLinks | Ailment::LossyLinks => {
+                let severity = 0.5 + random.unit() / 2.0;
+                let (loss, delay_us) = match ailment {
+                    Ailment::SlowLinks => (0.0, (severity * DELAY_MAX_US as f64) as u64),
+                    _ => (severity * LOSS_MAX, 0),
+                };
+                for other in others {
+                    self.outside.network.degrade(other, node, time_us, loss, delay_us);
+                    self.outside.network.degrade(node, other, time_us, loss, delay_us);
+                }
+            }
             Ailment::Deaf | Ailment::Mute | Ailment::CutOff => {
-                for other in (0..self.outside.topology.node_count()).filter(|other| *other != node) {
+                for other in others {
                     if ailment != Ailment::Mute {
                         self.outside.network.sever(other, node);
                     }

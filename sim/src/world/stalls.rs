@@ -11,15 +11,18 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Range;
 use std::rc::Rc;
 
 use plimsoll::id::{GroupId, NodeId};
 use plimsoll::time::Hlc;
+use plimsoll_core::thunk::build::Build;
 use plimsoll_engine::engine::RESIGN_PATIENCE;
 use plimsoll_protocol::node::Standing;
 
 use super::excuses::Excuse;
 use super::host::{Host, is_ready};
+use super::outcome::Pauses;
 use super::{Phase, SAMPLE_US, World};
 use crate::cost::us;
 use crate::port::{ClientRequest, ClientResponse, Clients, RequestBody, ResponseBody};
@@ -27,8 +30,12 @@ use crate::scenario::Scenario;
 use crate::swarm::budget::{CATCHING_UP_S, Health};
 
 /// This long without a commit is a stall. It leaves room for several failure timeouts and epoch
-/// changes in a row, between distant regions that lose a fifth of their frames.
+/// changes in a row, between distant regions that lose frames.
 const STALL_US: u64 = 10_000_000;
+
+/// Where all links lose more than this share of their frames, the time that recovery takes has a
+/// long tail, so some seed would cross any limit. Such a run only has to go on afterwards.
+const HEAVY_LOSS: f64 = 0.15;
 
 /// A stream that loses one frame again and again holds up all behind it. From this delay on, it
 /// counts as a poor link.
@@ -92,6 +99,8 @@ struct Clock {
     since_us: u64,
     /// How much of the time since then counts.
     stalled_us: u64,
+    /// The same, including times of heavy loss.
+    unexcused_us: u64,
     /// When progress was awaited last, excused or not, and for how long since there was any.
     awaited_at_us: u64,
     awaited_us: u64,
@@ -123,6 +132,11 @@ pub(super) struct StallMonitor {
     evaluated: BTreeMap<NodeId, Option<Hlc>>,
     clocks: BTreeMap<Subject, Clock>,
     used: BTreeSet<Excuse>,
+    /// When all links lose many frames, in microseconds.
+    heavy_loss_us: Range<u64>,
+    /// The latest switch that any node has shown: its number, and its build.
+    active: Option<(u32, Build)>,
+    pub(super) pauses: Pauses,
     /// How many outcomes there were since the tail could have ended first.
     tail_outcomes: u64,
     stalls: Rc<RefCell<Vec<Stall>>>,
@@ -130,6 +144,12 @@ pub(super) struct StallMonitor {
 
 impl StallMonitor {
     pub(super) fn new(scenario: &Scenario) -> Self {
+        let faults = &scenario.faults;
+        let mut heavy_loss_us = 0..0;
+        if faults.loss > HEAVY_LOSS {
+            // Loss that never ends is left to the clocks, since nothing else would judge it.
+            heavy_loss_us = us(faults.from_s * 1e3)..faults.until_s.map_or(0, |until_s| us(until_s * 1e3));
+        }
         Self {
             health: Health::of(scenario),
             is_strict: scenario.checks.strict,
@@ -141,6 +161,9 @@ impl StallMonitor {
             evaluated: BTreeMap::new(),
             clocks: BTreeMap::new(),
             used: BTreeSet::new(),
+            heavy_loss_us,
+            active: None,
+            pauses: Pauses::default(),
             tail_outcomes: 0,
             stalls: Rc::default(),
         }
@@ -187,7 +210,10 @@ impl StallMonitor {
             since_us,
             ..Clock::default()
         };
-        self.clocks.insert(subject, restarted);
+        let ended = self.clocks.insert(subject, restarted).unwrap_or_default();
+        if matches!(subject, Subject::Group(_)) && ended.unexcused_us > 0 {
+            self.pauses.lengths_us.push(ended.unexcused_us);
+        }
     }
 
     pub(super) fn has_commit_since(&self, time_us: u64) -> bool {
@@ -207,10 +233,10 @@ impl StallMonitor {
         self.is_calm(from_us, time_us - from_us) && self.down_us.values().all(|at_us| *at_us < from_us)
     }
 
-    /// Whether every group keeps its majority without this node.
-    pub(super) fn can_spare(&self, node: usize) -> bool {
+    /// Whether every group keeps its majority without these nodes.
+    pub(super) fn can_spare(&self, nodes: &BTreeSet<usize>) -> bool {
         let health = self.health.as_ref();
-        health.is_some_and(|health| health.has_majorities(&BTreeSet::from([node])))
+        health.is_some_and(|health| health.has_majorities(nodes))
     }
 
     /// Gives a cluster that waits for its operator its full time again.
@@ -218,12 +244,13 @@ impl StallMonitor {
         self.clocks.entry(Subject::Cluster).or_default().stalled_us = 0;
     }
 
-    /// The nodes that are impaired now, or were down within `grace_us`.
-    fn impaired(&self, health: &Health, time_us: u64, grace_us: u64) -> BTreeSet<usize> {
-        let mut impaired = health.impaired_at(time_us as f64 / 1e6);
+    /// The nodes that are cut off now, or were down or paused within `grace_us`. Only these can
+    /// excuse a stall.
+    fn absent(&self, health: &Health, time_us: u64, grace_us: u64) -> BTreeSet<usize> {
+        let mut absent = health.absent_at(time_us as f64 / 1e6);
         let down = self.down_us.iter().filter(|(_, at_us)| time_us < **at_us + grace_us);
-        impaired.extend(down.map(|(node, _)| node));
-        impaired
+        absent.extend(down.map(|(node, _)| node));
+        absent
     }
 }
 
@@ -244,9 +271,34 @@ impl<C: Clients> World<C> {
             self.note_ready_nodes(time_us, &members);
             self.stop_laggards(time_us, &members);
         }
-        for (subject, excuse) in self.awaited_progress(time_us, &members) {
+        self.note_active_build(time_us);
+        let awaited = self.awaited_progress(time_us, &members);
+        let mut of_groups = awaited
+            .iter()
+            .filter(|(subject, _)| matches!(subject, Subject::Group(_)));
+        if of_groups.any(|(_, excuse)| excuse.is_some()) {
+            self.stalls.pauses.excused_us += SAMPLE_US;
+        }
+        for (subject, excuse) in awaited {
             self.run_clock(time_us, subject, excuse);
         }
+    }
+
+    /// A bad build crashes every node that could be asked, so the monitor remembers it.
+    fn note_active_build(&mut self, time_us: u64) {
+        if self.outside.poison_call.is_none() {
+            return;
+        }
+        let shown = self.hosts.iter().filter_map(|host| host.inspect(time_us)?.1.active);
+        let known = shown
+            .map(|active| (active.switches, active.build))
+            .chain(self.stalls.active);
+        self.stalls.active = known.max_by_key(|(switches, _)| *switches);
+    }
+
+    /// The build that was last seen to be active.
+    pub(super) fn last_active_build(&self) -> Option<Build> {
+        self.stalls.active.map(|(_, build)| build)
     }
 
     /// A node that is behind but goes on evaluating is only slow. That is no help to a rollback, which
@@ -303,7 +355,10 @@ impl<C: Clients> World<C> {
             let clock = monitor.clocks.get(subject);
             clock.is_none_or(|clock| clock.since_us + SAMPLE_US <= time_us)
         };
-        let asked_among = |impaired: &BTreeSet<usize>| {
+        // The clients of a node that is merely slow are owed nothing, but it counts for a majority.
+        let hindered = health.impaired_at(time_us as f64 / 1e6);
+        let asked_among = |absent: &BTreeSet<usize>| {
+            let impaired = &(absent | &hindered);
             let (all, stranded) = (
                 monitor.pending.values().chain(&monitor.refused),
                 self.stranded_by(impaired),
@@ -313,27 +368,28 @@ impl<C: Clients> World<C> {
             BTreeSet::from_iter(open.map(|asked| &asked.groups))
         };
         let all_groups = Vec::from_iter(self.outside.topology.groups());
-        let catching_up = monitor.impaired(health, time_us, us(CATCHING_UP_S * 1e3));
+        let catching_up = monitor.absent(health, time_us, us(CATCHING_UP_S * 1e3));
         if is_still(&Subject::Cluster) && !asked_among(&catching_up).is_empty() {
             awaited.insert(Subject::Cluster, self.excuse_for(&all_groups, health, &catching_up));
         }
-        let impaired = monitor.impaired(health, time_us, SAMPLE_US);
-        for groups in asked_among(&impaired) {
+        let absent = monitor.absent(health, time_us, SAMPLE_US);
+        for groups in asked_among(&absent) {
             for subject in groups.iter().copied().map(Subject::Group).filter(is_still) {
                 // One transaction without an excuse is enough.
-                let excuse = self.excuse_for(groups, health, &impaired);
+                let excuse = self.excuse_for(groups, health, &absent);
                 awaited.insert(
                     subject,
                     awaited.get(&subject).map_or(excuse, |other| excuse.min(*other)),
                 );
             }
         }
+        let impaired = &absent | &hindered;
         let unhealthy = &impaired | &self.stranded_by(&impaired);
         let healthy = self.members().filter(|host| !unhealthy.contains(&host.place()));
         for host in healthy.filter(|host| monitor.is_strict && is_still(&Subject::Node(host.id()))) {
             // A rollback of a bad build waits for the other nodes.
             let holds = |excuse: &Excuse| *excuse != Excuse::BadBuild || self.has_bad_build(host);
-            let excuse = self.excuse_for(&all_groups, health, &impaired).filter(holds);
+            let excuse = self.excuse_for(&all_groups, health, &absent).filter(holds);
             awaited.insert(Subject::Node(host.id()), excuse);
         }
         awaited
@@ -348,6 +404,10 @@ impl<C: Clients> World<C> {
             if counts && monitor.used.insert(excuse) {
                 self.count(excuse.name());
             }
+            return;
+        }
+        clock.unexcused_us += SAMPLE_US;
+        if monitor.heavy_loss_us.contains(&time_us) {
             return;
         }
         clock.stalled_us += SAMPLE_US;

@@ -275,9 +275,12 @@ fn cargo_of(message: &Message) -> Cargo {
         | Message::LegacyDeclared(_)
         | Message::SnapshotRequest(_)
         | Message::SnapshotChunk(_) => Cargo::Repair,
-        Message::Prepare(_) | Message::Promise(_) | Message::Accept(_) | Message::Accepted(_) | Message::Outbid(_) => {
-            Cargo::Succession
-        }
+        Message::Suspicion(_)
+        | Message::Prepare(_)
+        | Message::Promise(_)
+        | Message::Accept(_)
+        | Message::Accepted(_)
+        | Message::Outbid(_) => Cargo::Succession,
         Message::Decided(_) => Cargo::Decree,
         _ => Cargo::Progress,
     }

@@ -119,6 +119,9 @@ pub struct QuorumRead<T> {
     /// Whether the caller's process has a replica. That is read once, after the testimonies have
     /// come. A remote replica is read while they travel, and again if a witness knows of more.
     has_local_replica: bool,
+    /// Whether the read waits for the testimonies. A remote one does so if a witness has no
+    /// connection yet, because its result would be discarded, and a query would run twice.
+    asks_first: bool,
     /// The witnesses that owe a testimony. The last `unasked` of them have no request yet.
     awaited: Vec<NodeId>,
     unasked: usize,
@@ -167,6 +170,7 @@ impl<T> QuorumRead<T> {
         Some(Self {
             began: now,
             has_local_replica,
+            asks_first: witnesses.take_unconnected() || has_local_replica,
             unasked: awaited.len(),
             awaited,
             testimonies,
@@ -186,7 +190,7 @@ impl<T> QuorumRead<T> {
         match self.stage {
             Stage::Done { .. } => panic!("a quorum read has one verdict"),
             Stage::Failed(_) => {}
-            Stage::Unread if !self.has_local_replica => {
+            Stage::Unread if !self.asks_first => {
                 self.stage = Stage::ReadingFirst;
                 return Step::Read(ReadMode::Snapshot);
             }

@@ -75,6 +75,23 @@ fn beside_a_replica(witnesses: &mut Witnesses) -> Attempt {
 }
 
 #[test]
+fn no_read_is_wasted_while_a_witness_has_no_connection() {
+    let witnesses = &mut Witnesses::default();
+    let one_connected = || {
+        let mut all = candidates();
+        all.iter_mut()
+            .filter(|one| one.node != node(1))
+            .for_each(|one| one.round_trip = None);
+        all
+    };
+    let mut attempt = Attempt::begin(witnesses, empty(), one_connected, START).unwrap();
+    assert_eq!(asked(&mut attempt), [1, 3]);
+    attempt.on_testimony(witnesses, node(1), START, Some(testimony(1, 20)));
+    attempt.on_testimony(witnesses, node(3), START, None);
+    assert_eq!(step(&mut attempt), FALL_BACK);
+}
+
+#[test]
 fn a_snapshot_is_admitted_only_if_it_covers_every_testimony_and_outlives_the_horizon() {
     let expiring = |until| Dated { until, ..row_at(20) };
     for (dated, expected) in [

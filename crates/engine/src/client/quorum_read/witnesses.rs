@@ -50,6 +50,8 @@ pub struct Witnesses {
     reader: Option<NodeId>,
     /// Whether any of the chosen nodes is farther than [`NEAR_MAX`].
     is_far: bool,
+    /// Whether a node that has just been chosen has no connection yet.
+    has_unconnected: bool,
     /// The nodes to ask. They are chosen again after every failure, and at `retry_at`.
     chosen: Option<Vec<NodeId>>,
     /// The nodes whose last answer was of no use, the latest last.
@@ -118,10 +120,16 @@ impl Witnesses {
                 )
             });
             candidates.truncate(needed);
+            self.has_unconnected = candidates.iter().any(|candidate| candidate.round_trip.is_none());
             self.is_far = candidates.iter().any(|candidate| distance(candidate) > NEAR_MAX);
             candidates.iter().map(|candidate| candidate.node).collect()
         });
         Some(chosen.clone())
+    }
+
+    /// Whether the attempt that has just begun will probably lack a testimony.
+    pub(super) fn take_unconnected(&mut self) -> bool {
+        std::mem::take(&mut self.has_unconnected)
     }
 
     fn retry_unhelpful(&mut self, now: Monotonic) {

@@ -3,7 +3,7 @@
 //!
 //! This module implements `docs/internals/protocol.md#catching-up`, without snapshots. A node may
 //! see that others hold more of a stream than itself. If the missing part does not come in time,
-//! the node asks one of the others with a `Fetch`. The answer is an ordinary append. The node that
+//! the node [asks](super::asking) for it with a `Fetch`. The answer is an ordinary append. A node that
 //! was asked then relays the stream, and the row of its coordinator, for a while. So two nodes that
 //! cannot reach each other, but both reach a third one, go on with about the delay of the detour.
 //! Without the relay, every tick would cost a time-out. Records that the other node has only in its
@@ -15,6 +15,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::asking::Asking;
 use super::config::Profile;
 use plimsoll_core::id::NodeId;
 use plimsoll_core::time::{Hlc, Monotonic};
@@ -26,12 +27,10 @@ pub(crate) struct Lag {
     /// When an append last came from the coordinator itself.
     direct_at: Monotonic,
     relay: Option<Relay>,
-    /// Counts the requests. It selects the holder to ask, so that a node does not ask a holder that
-    /// stays silent for ever.
-    attempts: usize,
+    asking: Asking,
     /// The stream has been cut: no node sends the missing part unless it is asked.
     is_cut: bool,
-    /// How far the stream was held when it was last compared, after it was cut.
+    /// How far the stream was held when it was last compared.
     received: Hlc,
 }
 
@@ -43,6 +42,7 @@ struct Behind {
     /// The sender of an append that did not join on. That node can reach this one. If the append
     /// only overtook another one, the missing part comes soon.
     gap_from: Option<NodeId>,
+    was_asked_for: bool,
 }
 
 /// A third node relays the stream.
@@ -52,17 +52,15 @@ struct Relay {
     renew_at: Monotonic,
 }
 
-/// The node to ask for a stream.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ask {
-    /// This node: its append did not join on, or it relays the stream.
-    Node(NodeId),
-    /// The node at this place in the list of nodes that may hold more. After the last place the
-    /// list begins again.
-    Holder(usize),
-}
-
 impl Lag {
+    /// Notes that an append of a third node has extended the stream. Of all that were asked, that
+    /// node has the quickest detour, so its relay is the one to renew.
+    pub(crate) fn on_relayed(&mut self, from: NodeId) {
+        if let Some(relay) = &mut self.relay {
+            relay.from = from;
+        }
+    }
+
     /// Notes that an append came from the coordinator itself.
     pub(crate) fn on_direct(&mut self, now: Monotonic) {
         self.direct_at = now;
@@ -79,6 +77,7 @@ impl Lag {
                     target,
                     since: now,
                     gap_from: Some(from),
+                    was_asked_for: false,
                 })
             }
         }
@@ -96,30 +95,29 @@ impl Lag {
 
     /// Notes that others hold the stream up to `furthest`, and this node up to `received`.
     pub(crate) fn on_progress(&mut self, furthest: Hlc, received: Hlc, now: Monotonic) {
-        // A stream that is cut comes one piece for each request, so the next one is due at once.
-        let has_come_on = self.is_cut && std::mem::replace(&mut self.received, received) < received;
-        if self
-            .behind
-            .is_some_and(|behind| received >= behind.target || has_come_on)
-        {
-            self.behind = None;
-            self.attempts = 0;
+        let has_grown = received > self.received;
+        self.received = received;
+        if has_grown {
+            self.asking.reset();
         }
+        // A stream that is cut comes one piece for each request, so the next one is due at once.
+        let is_next_due = self.is_cut && has_grown;
+        self.behind.take_if(|behind| received >= behind.target || is_next_due);
         if self.behind.is_none() && furthest > received {
             self.behind = Some(Behind {
                 target: furthest,
                 since: now,
                 gap_from: None,
+                was_asked_for: false,
             });
         }
     }
 
     /// Notes that a piece from a peer's log has extended the stream. The missing part may take many
-    /// more, so the backoff begins again with each.
+    /// more, so the wait begins again with each.
     pub(crate) fn on_replayed(&mut self, now: Monotonic) {
         if let Some(behind) = &mut self.behind {
             behind.since = now;
-            self.attempts = 0;
         }
     }
 
@@ -128,28 +126,42 @@ impl Lag {
         self.behind.is_some() || self.relay.is_some()
     }
 
-    /// Returns the node to ask, if a request is due. The next request is due after a further wait.
+    /// Returns the nodes to ask, if a request is due. The next request is due after a further wait.
     ///
-    /// `patience` is the measured time within which the coordinator should have answered.
-    pub(crate) fn on_time(&mut self, now: Monotonic, patience: Duration, profile: &Profile) -> Option<Ask> {
-        if let Some(behind) = self
-            .behind
-            .filter(|behind| now >= self.due_at(behind, patience, profile))
+    /// `holders` yields the nodes that may hold more, the likeliest first. `patience` is the
+    /// measured time within which the coordinator should have answered.
+    pub(crate) fn on_time(
+        &mut self,
+        now: Monotonic,
+        holders: impl FnOnce() -> Vec<NodeId>,
+        patience: Duration,
+        profile: &Profile,
+    ) -> Vec<NodeId> {
+        if let Some(behind) = self.behind
+            && now >= self.due_at(&behind, patience, profile)
         {
-            self.attempts += 1;
-            self.behind = Some(Behind { since: now, ..behind });
-            return Some(match behind.gap_from {
-                Some(from) if self.attempts == 1 => Ask::Node(from),
-                _ => Ask::Holder(self.attempts - 1),
+            self.behind = Some(Behind {
+                since: now,
+                was_asked_for: true,
+                ..behind
             });
+            let mut holders = holders();
+            if let Some(sender) = behind.gap_from {
+                holders.retain(|holder| *holder != sender);
+                holders.insert(0, sender);
+            }
+            return self.asking.ask(&holders).to_vec();
         }
-        let relay = self.relay.filter(|relay| now >= relay.renew_at)?;
-        self.relay = None;
+        let Some(relay) = self.relay.take_if(|relay| now >= relay.renew_at) else {
+            return Vec::new();
+        };
         // An idle coordinator is silent for a whole tick. If that counted, a relay could go on for
         // ever beside a healthy link, and every record would arrive twice.
         let silence_max = profile.fetch_after.max(profile.idle_tick * 3 / 2);
-        let is_cut_off = now.since(self.direct_at) >= silence_max;
-        is_cut_off.then_some(Ask::Node(relay.from))
+        if now.since(self.direct_at) < silence_max {
+            return Vec::new();
+        }
+        vec![relay.from]
     }
 
     /// When [`Lag::on_time`] may have something to do.
@@ -171,13 +183,18 @@ impl Lag {
     }
 
     fn due_at(&self, behind: &Behind, patience: Duration, profile: &Profile) -> Monotonic {
-        let wait = match (behind.gap_from, self.attempts) {
-            (Some(_), 0) => profile.gap_grace,
-            (None, 0) if self.is_cut => profile.gap_grace,
-            // A large record takes long to arrive. Each further request would send another copy,
-            // which delays it more.
-            (_, attempts) => profile.wait_after(profile.fetch_after.max(patience), attempts.saturating_sub(1) as u32),
+        let Some(timeouts) = self.asking.unanswered().checked_sub(1) else {
+            let is_lost = behind.gap_from.is_some() || self.is_cut;
+            let wait = if is_lost && !behind.was_asked_for {
+                profile.gap_grace
+            } else {
+                profile.fetch_after.max(patience)
+            };
+            return behind.since.plus(wait);
         };
+        // A large record takes long to arrive, and its size is not known here. Each further request
+        // would send more copies, which delay it more.
+        let wait = profile.wait_after(profile.fetch_after.max(patience), timeouts);
         behind.since.plus(wait)
     }
 }
@@ -254,45 +271,56 @@ mod tests {
         Monotonic(ms * 1000)
     }
 
+    fn asked(lag: &mut Lag, now: Monotonic, profile: &Profile) -> Vec<u32> {
+        let asked = lag.on_time(now, || [4, 2, 3].map(node).to_vec(), PATIENCE, profile);
+        asked.into_iter().map(NodeId::number).collect()
+    }
+
+    #[test]
+    fn a_long_backlog_keeps_coming_from_one_holder() {
+        let (mut lag, profile) = (Lag::default(), Profile::wan());
+        lag.on_progress(hlc(90), hlc(3), ms(0));
+        assert_eq!(asked(&mut lag, ms(250), &profile), [4]);
+        lag.on_progress(hlc(90), hlc(9), ms(300));
+        assert_eq!(asked(&mut lag, ms(499), &profile), [0; 0]);
+        assert_eq!(asked(&mut lag, ms(500), &profile), [4]);
+    }
+
     #[test]
     fn what_others_hold_is_fetched_only_if_it_does_not_come_in_time() {
         let (mut lag, profile) = (Lag::default(), Profile::wan());
         lag.on_progress(hlc(9), hlc(3), ms(0));
-        assert_eq!(lag.on_time(ms(249), PATIENCE, &profile), None);
+        assert_eq!(asked(&mut lag, ms(249), &profile), [0; 0]);
         lag.on_progress(hlc(20), hlc(9), ms(249));
         assert_eq!(
-            lag.on_time(ms(250), PATIENCE, &profile),
-            None,
+            asked(&mut lag, ms(250), &profile),
+            [0; 0],
             "it came: the next wait begins anew"
         );
-        assert_eq!(lag.on_time(ms(499), PATIENCE, &profile), Some(Ask::Holder(0)));
-        assert_eq!(lag.on_time(ms(500), PATIENCE, &profile), None);
-        assert_eq!(
-            lag.on_time(ms(749), PATIENCE, &profile),
-            Some(Ask::Holder(1)),
-            "the next one is asked"
-        );
+        assert_eq!(asked(&mut lag, ms(499), &profile), [4]);
+        assert_eq!(asked(&mut lag, ms(500), &profile), [0; 0]);
+        assert_eq!(asked(&mut lag, ms(749), &profile), [4, 2, 3], "all are asked");
     }
 
     #[test]
     fn a_hole_is_asked_of_who_is_heard_after_a_moment_of_grace() {
         let (mut lag, profile) = (Lag::default(), Profile::wan());
         lag.on_gap(node(2), hlc(5), ms(0));
-        assert_eq!(lag.on_time(ms(9), PATIENCE, &profile), None);
-        assert_eq!(lag.on_time(ms(10), PATIENCE, &profile), Some(Ask::Node(node(2))));
-        assert_eq!(lag.on_time(ms(259), PATIENCE, &profile), None);
-        assert_eq!(lag.on_time(ms(260), PATIENCE, &profile), Some(Ask::Holder(1)));
+        assert_eq!(asked(&mut lag, ms(9), &profile), [0; 0]);
+        assert_eq!(asked(&mut lag, ms(10), &profile), [2]);
+        assert_eq!(asked(&mut lag, ms(259), &profile), [0; 0]);
+        assert_eq!(asked(&mut lag, ms(260), &profile), [2, 4, 3]);
     }
 
     #[test]
     fn a_relay_is_renewed_until_the_coordinator_is_heard_again() {
         let (mut lag, profile) = (Lag::default(), Profile::wan());
         lag.on_relay_asked(node(3), ms(1000), &profile);
-        assert_eq!(lag.on_time(ms(1999), PATIENCE, &profile), None);
-        assert_eq!(lag.on_time(ms(2000), PATIENCE, &profile), Some(Ask::Node(node(3))));
+        assert_eq!(asked(&mut lag, ms(1999), &profile), [0; 0]);
+        assert_eq!(asked(&mut lag, ms(2000), &profile), [3]);
         lag.on_relay_asked(node(3), ms(2000), &profile);
         lag.on_direct(ms(2900));
-        assert_eq!(lag.on_time(ms(3000), PATIENCE, &profile), None);
+        assert_eq!(asked(&mut lag, ms(3000), &profile), [0; 0]);
         assert_eq!(lag.wake_at(PATIENCE, &profile), Monotonic::NEVER);
     }
 
@@ -301,7 +329,7 @@ mod tests {
         let (mut lag, profile) = (Lag::default(), Profile::lan());
         lag.on_relay_asked(node(3), ms(1000), &profile);
         lag.on_direct(ms(1401));
-        assert_eq!(lag.on_time(ms(1500), PATIENCE, &profile), None);
+        assert_eq!(asked(&mut lag, ms(1500), &profile), [0; 0]);
         assert_eq!(lag.wake_at(PATIENCE, &profile), Monotonic::NEVER);
     }
 
@@ -318,11 +346,11 @@ mod tests {
     #[test]
     fn a_hole_seen_by_way_of_two_nodes_is_asked_for_as_soon_as_one_seen_by_way_of_one() {
         let (mut lag, profile) = (Lag::default(), Profile::wan());
-        let mut asked = None;
+        let mut requests = Vec::new();
         for at in (0..=12).step_by(3) {
             lag.on_gap(node(1 + at as u32 % 2), hlc(9), ms(at));
-            asked = asked.or(lag.on_time(ms(at), PATIENCE, &profile).map(|ask| (at, ask)));
+            requests.extend(asked(&mut lag, ms(at), &profile).into_iter().map(|peer| (at, peer)));
         }
-        assert_eq!(asked, Some((12, Ask::Node(node(1)))), "after a grace of 10 ms");
+        assert_eq!(requests, [(12, 1)], "after a grace of 10 ms");
     }
 }

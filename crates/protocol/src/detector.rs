@@ -562,7 +562,7 @@ impl Detector {
         now: Monotonic,
         profile: &Profile,
     ) -> Vec<NodeId> {
-        let is_late = |node: &NodeId| now.since(self.heard(liveness, *node).echoed_at) >= profile.suspect_after;
+        let is_late = |node: &NodeId| !liveness.has_echo(*node, now, profile);
         let late = Vec::from_iter(self.signs.keys().filter(|node| *node != self.own).filter(is_late));
         let responsive = membership.members.iter().filter(|member| !late.contains(member));
         if responsive.count() < majority(membership.members.len()) {

@@ -45,6 +45,7 @@
 
 mod acceptor;
 mod agreement;
+pub mod asking;
 mod catchup;
 mod cluster_time;
 pub mod config;

@@ -192,10 +192,11 @@ impl Context {
         }
     }
 
-    /// Whether a node is live, and nothing of its own keeps it from evaluating. This decides
-    /// when to propose and whom new records trust, but never whose consent a voiding needs.
+    /// Whether a node is responsive, and nothing of its own keeps it from evaluating. This
+    /// decides when to propose and whom new records trust, but never whose consent a voiding needs.
     pub(crate) fn can_evaluate(&self, node: NodeId, now: Monotonic) -> bool {
         self.hears(node, now)
+            && !self.root.is_unresponsive(node, now)
             && self
                 .unfit
                 .get(&node)

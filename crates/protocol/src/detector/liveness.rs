@@ -127,6 +127,13 @@ impl Liveness {
         }
     }
 
+    /// Whether `node` has echoed a frame of this node in time, within `suspect_after`.
+    #[inline]
+    pub(crate) fn has_echo(&self, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
+        let echoed_at = self.nodes.get(&node).map_or(Monotonic(0), |heard| heard.echoed_at);
+        now.since(echoed_at) < profile.suspect_after
+    }
+
     /// Does not count a time as silence of other nodes.
     pub(super) fn forgive(&mut self, silence: Duration, now: Monotonic) {
         self.forgiven += silence;

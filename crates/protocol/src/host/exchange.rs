@@ -1,12 +1,13 @@
 //! How contributions travel between the members of different groups.
 //!
 //! Each member gets them unasked from its neighbour in the other group. If its evaluation stands
-//! still, it asks for what is missing, one member after the other. The member that was asked also
+//! still, it [asks](crate::asking) for what is missing. A member that was asked also
 //! sends its next contributions for a while, so a dead neighbour costs a time-out only now and
 //! then. It also passes over a neighbour that has fallen far behind the other members.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::super::asking::Asking;
 use super::super::message::HostMessage;
 use super::Step;
 use super::tasks::{News, Task};
@@ -47,8 +48,7 @@ impl Exchange {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Source {
-    /// How many members were passed over, counted from the neighbour.
-    turn: usize,
+    asking: Asking,
     /// The first record of the last request, and when the answer should be here.
     asked: Option<Timestamp>,
     due_at: Monotonic,
@@ -107,7 +107,7 @@ impl Step<'_> {
         }
     }
 
-    /// Asks a member of `giver` about records that wait here in `receiver`.
+    /// Asks the members of `giver` about records that wait here in `receiver`.
     pub(super) fn ask(&mut self, receiver: GroupId, giver: GroupId, records: Vec<Timestamp>) {
         let source = self.host.exchange.sources.entry((receiver, giver)).or_default();
         let (now, profile) = (self.now.monotonic, self.root.profile());
@@ -115,40 +115,29 @@ impl Step<'_> {
             return;
         }
         let first = records.first().copied();
-        if source.asked == first {
-            source.turn += 1;
-        } else if now.since(source.due_at) > profile.relay_for * 2 {
-            // No relay was needed for a while, so the neighbour is back.
-            source.turn = 0;
+        if source.asked != first {
+            source.asking.reset();
         }
         let neighbour = self.host.layout.neighbour((self.root.id(), receiver), giver);
-        let members = self.host.layout.members(giver);
-        let place = members
-            .iter()
-            .position(|member| *member == neighbour)
-            .unwrap_or_default();
-        let member = |turn: usize| members[(place + source.turn + turn) % members.len()];
         // Two distant neighbours work off a backlog at one exchange for each record, long after the
         // other members are done. One of those can give it all at once.
-        let advanced = first.filter(|first| source.asked != Some(*first));
-        let far = advanced.map(|first| first.hlc.plus(profile.fetch_after * LAG_FETCHES));
+        let far = first.map(|first| first.hlc.plus(profile.fetch_after * LAG_FETCHES));
         // Only a front hears how far the members of other groups are.
         let known = self.host.groups.get(&giver).zip(far);
-        let is_far_ahead = |member: &NodeId| {
-            known.is_some_and(|(group, far)| !group.is_behind(*member, far)) && self.root.hears(*member)
-        };
-        let asked = (0..members.len()).map(member).find(is_far_ahead).unwrap_or(member(0));
-        (source.asked, source.due_at) = (first, now.plus(self.root.one_way(asked) * 2));
-        let bytes = size_of_val(&records[..]);
-        self.host.frames.add(
-            asked,
-            HostMessage::Want {
+        let is_far_ahead = |member: NodeId| known.is_some_and(|(group, far)| !group.is_behind(member, far));
+        let mut holders = self.host.layout.members(giver).to_vec();
+        // I-32: the neighbour is the likeliest, unless it is silent or alone in being behind.
+        holders.sort_by_key(|member| (!self.root.hears(*member), !is_far_ahead(*member), *member != neighbour));
+        source.asked = first;
+        source.due_at = now.plus(self.root.one_way(holders[0]) * 2);
+        for holder in source.asking.ask(&holders) {
+            let want = HostMessage::Want {
                 giver,
                 receiver,
-                records,
-            },
-            bytes,
-        );
+                records: records.clone(),
+            };
+            self.host.frames.add(*holder, want, size_of_val(&records[..]));
+        }
     }
 
     pub(super) fn on_want(&mut self, giver: GroupId, asker: (NodeId, GroupId), mut records: Vec<Timestamp>) {

@@ -111,11 +111,11 @@ impl GroupState {
 
 /// The side of the lagging node.
 impl GroupState {
-    /// Asks for a stream that is overdue. `holder` is the peer whose turn it is.
-    pub(super) fn on_fetch_due(&mut self, process: &Process, now: Monotonic, holder: NodeId, stream: StreamId) {
+    /// Asks for a stream that is overdue, at `holders` unless it comes from a peer's log.
+    pub(super) fn on_fetch_due(&mut self, process: &Process, now: Monotonic, stream: StreamId, holders: &[NodeId]) {
         let fetch = self.fetch_of(stream);
         let Some(source) = self.replica.replay.as_ref().map(Replay::source) else {
-            return self.ask(holder, fetch);
+            return self.ask(holders, &fetch);
         };
         let is_live = self
             .epochs
@@ -127,13 +127,13 @@ impl GroupState {
         };
         let replay = self.replica.replay.as_mut().expect("it has a source");
         match replay.on_overdue(stream, fetch.bytes_max > 0, health, now) {
-            Overdue::AskHolder => self.ask(holder, fetch),
+            Overdue::AskHolder => self.ask(holders, &fetch),
             Overdue::Wait => {}
             Overdue::AskSource => self.ask_source(stream, fetch, now),
             Overdue::SourceLost => {
                 tracing::info!(node = %self.config.id, from = %source, "the peer that served its log is gone; trying another");
                 self.replica.replay = None;
-                self.ask(holder, fetch);
+                self.ask(holders, &fetch);
             }
         }
     }
@@ -256,12 +256,14 @@ impl GroupState {
         let replay = self.replica.replay.as_mut().expect("only a replay has a source");
         replay.on_asked(stream, fetch.after, now);
         let source = replay.source();
-        self.ask(source, fetch);
+        self.ask(&[source], &fetch);
     }
 
-    fn ask(&mut self, peer: NodeId, fetch: Fetch) {
-        self.counters.fetches += 1;
-        self.say(peer, Message::Fetch(fetch));
+    fn ask(&mut self, peers: &[NodeId], fetch: &Fetch) {
+        for peer in peers {
+            self.counters.fetches += 1;
+            self.say(*peer, Message::Fetch(fetch.clone()));
+        }
     }
 
     /// The request for what follows the part of a stream that is held here.

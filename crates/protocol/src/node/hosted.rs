@@ -157,6 +157,13 @@ impl Node {
         succession.is_live(&self.process.liveness, node, now, &self.state.config.profile)
     }
 
+    /// Whether `node` fails to echo this node's frames in time, although a majority does. Such a
+    /// node may still be heard, but nothing should wait for it.
+    pub fn is_unresponsive(&self, node: NodeId, now: Monotonic) -> bool {
+        let succession = &self.state.epochs.succession;
+        succession.is_unresponsive(&self.process.liveness, node, now, &self.state.config.profile)
+    }
+
     /// Makes the frames of the process due for which another group has something. `has_records`
     /// says whether that group has just taken in records.
     pub(crate) fn schedule_for(&mut self, group: &mut GroupState, has_records: bool) {

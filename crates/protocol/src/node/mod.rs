@@ -568,7 +568,7 @@ impl GroupState {
             period.on_time(
                 now.monotonic,
                 &self.config.profile,
-                (&later, self.epochs.succession.voters()),
+                &later,
                 &mut self.links.due,
                 &mut fetches,
             );
@@ -577,8 +577,8 @@ impl GroupState {
         let due = &mut self.links.due;
         due.drain(..).for_each(|peer| self.links.schedule.hurry(peer));
         self.continue_replay(now.monotonic);
-        for (holder, stream) in fetches {
-            self.on_fetch_due(process, now.monotonic, holder, stream);
+        for (stream, holders) in fetches {
+            self.on_fetch_due(process, now.monotonic, stream, &holders);
         }
     }
 

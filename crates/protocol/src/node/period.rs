@@ -6,11 +6,10 @@
 
 mod ending;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::super::catchup::{Ask, Lag, Relays};
+use super::super::catchup::{Lag, Relays};
 use super::super::config::{Membership, Profile};
 use super::super::decree::Decree;
 use super::super::delay::Delay;
@@ -334,7 +333,12 @@ impl Period {
                         "I-4: the stream of {coordinator} grows to {received}, past its cut {cut}"
                     );
                 }
-                self.is_changed |= stream.received() > held;
+                if stream.received() > held {
+                    self.is_changed = true;
+                    if from != coordinator {
+                        lag.on_relayed(from);
+                    }
+                }
                 Appended::Accepted(new)
             }
             Err(gap) => {
@@ -453,14 +457,14 @@ impl Period {
     /// missing parts to `fetches`.
     ///
     /// `later` are the members of later epochs. They hold everything of an epoch that has ended, or
-    /// can say that it is gone. `voters` have voted for the end of the present one.
+    /// can say that it is gone.
     pub(super) fn on_time(
         &mut self,
         now: Monotonic,
         profile: &Profile,
-        (later, voters): (&[NodeId], Option<&BTreeSet<NodeId>>),
+        later: &[NodeId],
         hurry: &mut Vec<NodeId>,
-        fetches: &mut Vec<(NodeId, StreamId)>,
+        fetches: &mut Vec<(StreamId, Vec<NodeId>)>,
     ) {
         let is_open = self.is_open();
         let decree = match &self.stage {
@@ -475,52 +479,33 @@ impl Period {
         }
         for (coordinator, lag) in self.lags.iter_mut().filter(|(_, lag)| lag.is_waiting()) {
             let patience = patience(self.replication.get(coordinator), profile);
-            let Some(ask) = lag.on_time(now, patience, profile) else {
+            let holders = || {
+                let mut holders = if is_open {
+                    self.watermark
+                        .holders(*coordinator, self.streams[coordinator].received())
+                } else {
+                    // At the end of an epoch rows do not change, so they do not show the holders.
+                    let mut members = self.membership.members.clone();
+                    members.extend(later.iter().filter(|node| !self.membership.is_member(**node)));
+                    // A member that the decree removes from the coordinators is probably dead.
+                    members.sort_by_key(|member| !goes_on(member));
+                    members
+                };
+                holders.retain(|holder| *holder != self.own);
+                holders
+            };
+            let asked = lag.on_time(now, holders, patience, profile);
+            if asked.is_empty() {
                 continue;
-            };
-            let after = self.streams[coordinator].received();
-            let is_filling = matches!(self.stage, Stage::Filling(_));
-            let asked = match (ask, voters.filter(|voters| is_filling && !voters.contains(&self.own))) {
-                (Ask::Node(node), _) => Some(node),
-                // A member that has voted for the cut holds everything up to it. It gets only every
-                // second request, because it may have died since.
-                (Ask::Holder(turn), Some(voters)) if turn % 2 == 1 => {
-                    voters.iter().nth(turn / 2 % voters.len()).copied()
-                }
-                (Ask::Holder(turn), voters) => {
-                    let turn = if voters.is_some() { turn / 2 } else { turn };
-                    // At the end of an epoch, rows do not change.
-                    let mut holders = match is_open {
-                        true => self.watermark.holders(*coordinator, after),
-                        false => {
-                            let mut members = self.membership.members.clone();
-                            members.extend(later.iter().filter(|node| !self.membership.is_member(**node)));
-                            // A member that the decree removes from the coordinators is probably
-                            // dead.
-                            members.sort_by_key(|member| !goes_on(member));
-                            members
-                        }
-                    };
-                    holders.retain(|holder| *holder != self.own);
-                    // After a restart of all nodes, only its coordinator may have the end of a
-                    // stream. The pauses grow, so among many members its turn would take seconds.
-                    if goes_on(coordinator) && holders.len() > 1 {
-                        holders[1..].sort_by_key(|holder| holder != coordinator);
-                    }
-                    (!holders.is_empty()).then(|| holders[turn % holders.len()])
-                }
-            };
-            let Some(asked) = asked else { continue };
-            if asked != *coordinator && is_open {
-                lag.on_relay_asked(asked, now, profile);
             }
-            fetches.push((
-                asked,
-                StreamId {
-                    epoch: self.membership.epoch,
-                    coordinator: *coordinator,
-                },
-            ));
+            if is_open && let Some(relay) = asked.iter().find(|peer| *peer != coordinator) {
+                lag.on_relay_asked(*relay, now, profile);
+            }
+            let stream = StreamId {
+                epoch: self.membership.epoch,
+                coordinator: *coordinator,
+            };
+            fetches.push((stream, asked));
         }
     }
 

@@ -221,6 +221,15 @@ impl Succession {
         self.detector.is_live(liveness, node, now, profile)
     }
 
+    /// Whether `node` is [unresponsive](Detector::unresponsive).
+    pub(super) fn is_unresponsive(&self, liveness: &Liveness, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
+        if node == self.own || liveness.has_echo(node, now, profile) {
+            return false;
+        }
+        let unresponsive = self.detector.unresponsive(liveness, &self.ending, now, profile);
+        unresponsive.contains(&node)
+    }
+
     /// Whether a majority of the members was heard recently.
     pub(super) fn hears_majority(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> bool {
         let members = &self.ending.members;
@@ -472,11 +481,6 @@ impl Succession {
             .as_ref()
             .filter(|(own, _)| is_decided && *own == ballot)?;
         Some(decree.clone())
-    }
-
-    /// The members that have voted in the highest ballot with a vote.
-    pub(super) fn voters(&self) -> Option<&BTreeSet<NodeId>> {
-        self.votes.values().next_back()
     }
 
     pub(super) fn on_outbid(&mut self, outbid: &message::Outbid) {

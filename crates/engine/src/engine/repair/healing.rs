@@ -12,13 +12,14 @@ use crate::engine::state::damage::Condition;
 use plimsoll_core::id::{GroupId, NodeId};
 use plimsoll_core::time::{Hlc, Monotonic, Now, Timestamp};
 use plimsoll_protocol::LogEntry;
+use plimsoll_protocol::asking::Asking;
 use plimsoll_protocol::node::Node;
 use plimsoll_store::StoreError;
 
 /// How often the flushes, prunes and snapshots are asked for that replace damaged files.
 const ESCALATE_EVERY: Duration = Duration::from_millis(500);
 
-/// The next peer is asked after this long, beyond two round trips.
+/// All peers are asked after this long, beyond two round trips.
 const ASK_AGAIN: Duration = Duration::from_millis(250);
 
 /// Each failed attempt at a block makes the pause before the next one so much longer, up to a
@@ -49,10 +50,9 @@ pub(crate) struct Healing {
 struct DamagedReplica {
     condition: Condition,
     blocked_since: Monotonic,
-    /// The number of the last request for rows.
-    asked: u64,
+    asking: Asking,
     ask_at: Monotonic,
-    /// Picks the peer to ask.
+    /// Picks the peer to ask first. It changes when the rows of one have not mended the block.
     turn: usize,
 }
 
@@ -237,8 +237,10 @@ impl DamagedReplica {
         }
         if self.condition.failures > before.failures {
             self.turn += 1;
+            self.asking.reset();
             self.ask_at = now.plus(BACKOFF_MAX.min(BACKOFF_STEP * (self.condition.failures as u32 - 1)));
         } else if request(&self.condition) != request(&before) {
+            self.asking.reset();
             self.ask_at = now;
         }
     }
@@ -254,18 +256,21 @@ impl DamagedReplica {
         let Some((number, wanted)) = wanted.filter(|_| now.monotonic >= self.ask_at) else {
             return;
         };
-        let live = Vec::from_iter(peers.iter().filter(|peer| cx.root.hears_at(**peer, now.monotonic)));
-        // A request that is repeated goes to the next peer.
-        self.turn += usize::from(std::mem::replace(&mut self.asked, *number) == *number);
-        if let Some(peer) = self.turn.checked_rem(live.len()).map(|index| *live[index]) {
-            let timeout = ASK_AGAIN + 4 * cx.root.distance(peer).unwrap_or_default();
-            self.ask_at = now.monotonic.plus(timeout);
-            let id = RowsRequestId {
-                incarnation: cx.root.run(),
-                number: *number,
-            };
+        let mut holders = peers.to_vec();
+        holders.retain(|peer| cx.root.hears_at(*peer, now.monotonic));
+        let Some(first) = self.turn.checked_rem(holders.len()) else {
+            return;
+        };
+        holders.rotate_left(first);
+        let timeout = ASK_AGAIN + 4 * cx.root.distance(holders[0]).unwrap_or_default();
+        self.ask_at = now.monotonic.plus(timeout);
+        let id = RowsRequestId {
+            incarnation: cx.root.run(),
+            number: *number,
+        };
+        for holder in self.asking.ask(&holders) {
             let request = PeerMessage::Repair(group, RepairMessage::WantRows(id, wanted.clone()));
-            cx.send(peer, request, now, effects);
+            cx.send(*holder, request, now, effects);
         }
     }
 }

@@ -12,7 +12,6 @@ use crate::engine::log::durability::Durability;
 use crate::engine::messages::Effect;
 use crate::engine::peer::DeployMessage;
 use crate::engine::repair::healing::Healing;
-use plimsoll_core::quorum::majority;
 use plimsoll_core::time::{Monotonic, Now};
 
 const TELL_EVERY: Duration = Duration::from_millis(100);
@@ -33,10 +32,7 @@ impl<C> Own<'_, C> {
         let may_be_wrong = cx
             .nodes()
             .any(|(_, node)| node.quarantine().is_some() || is_follower && node.is_in_dispute(now.monotonic));
-        // Where links fail in one direction, it is heard although no record reaches it.
-        let hears_majority = cx.live_members(now.monotonic).len() >= majority(cx.root.all_members().len());
-        hears_majority
-            && !may_be_wrong
+        !may_be_wrong
             && !self.admission.health.has_hung_disk(self.log, now)
             && !self.admission.resources.is_full()
             && !self.healing.has_lost_store()

@@ -79,11 +79,15 @@ fn load(evaluation: &mut Evaluation<'_>, key: &Key, value: Option<&Value>) -> Re
             return Ok(());
         }
     }
-    match (JobId::of_job_key(key), value.map(decode_value).transpose()) {
-        (Some(id), Ok(job)) => evaluation.set_job(id, job),
-        _ if job::is_derived(key) => Ok(()),
-        _ => evaluation.write_own(key, value.cloned()),
+    if let Some(id) = JobId::of_job_key(key)
+        && let Ok(job) = value.map(decode_value).transpose()
+    {
+        return evaluation.set_job(id, job);
     }
+    if job::is_derived(key) {
+        return Ok(());
+    }
+    evaluation.write_own(key, value.cloned())
 }
 
 fn delete_row(evaluation: &mut Evaluation<'_>, row: &Key) -> Result<bool, Abort> {

@@ -9,7 +9,7 @@
 //!
 //! The result is advice: a transaction is better not issued if some member cannot evaluate it. No
 //! invariant depends on it. A member that meets unknown code nevertheless stops before it, and
-//! harms no other node. `docs/internals/protocol.md#code-declarations` says which members count,
+//! harms no other node. `docs/internals/deploys.md#code-declarations` says which members count,
 //! and why.
 
 use std::collections::BTreeMap;

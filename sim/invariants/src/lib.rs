@@ -14,7 +14,8 @@
 //!
 //! The observer does not look at clients. The simulator's checkers judge what clients saw, and know
 //! nothing of the inside. The tests are in `tests/invariants/`, with a planted violation of each
-//! invariant. The argument behind each one is in `docs/internals/protocol.md`.
+//! invariant. The argument behind each one is in `docs/internals/protocol.md`, or in `groups.md`
+//! beside it.
 
 mod decrees;
 mod groups;

@@ -1,7 +1,7 @@
 //! Rules that a cluster gets after its creation, and the map that follows from them for each time.
 //!
 //! Every decree of the root group carries these rules in its seating, and a record is routed by the
-//! map of its root epoch. See `docs/internals/protocol.md#late-rules`. Tests:
+//! map of its root epoch. See `docs/internals/groups.md#late-rules`. Tests:
 //! `tests/groups/late.rs`, and `sim/tests/late_rules.rs`.
 
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Partitioned data: which group owns a key, which nodes hold a group, and what groups tell each
 //! other about a transaction.
 //!
-//! `docs/internals/protocol.md#groups` says why groups are correct.
+//! `docs/internals/groups.md` says why groups are correct.
 
 mod claim;
 mod claims;

@@ -1,7 +1,7 @@
 //! Which zone each node is in, which members each group should have, and the late rules.
 //!
 //! Every decree of the root group carries this, so its changes have one order. A group follows it
-//! by decrees of its own. See `docs/internals/protocol.md#moving-a-replica`.
+//! by decrees of its own. See `docs/internals/groups.md#moving-a-replica`.
 
 use std::collections::BTreeMap;
 

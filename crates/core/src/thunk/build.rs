@@ -1,5 +1,5 @@
 //! Builds of a program, and the one that the state names as active. See
-//! `docs/internals/protocol.md#builds`.
+//! `docs/internals/deploys.md#builds`.
 
 use std::fmt;
 use std::str::FromStr;

@@ -3,7 +3,7 @@
 //! A release runs at the levels from its floor up to its own, and evaluates the records of all
 //! earlier ones. A cluster stays at its level until every member has declared the thunk of the next
 //! one. A member then submits that thunk, and the level holds for everything after its record. See
-//! `docs/internals/protocol.md#levels`.
+//! `docs/internals/deploys.md#levels`.
 //! A feature names its level in a constant of its own, and never compares with [`Level::CURRENT`].
 //! Tests: `tests/deploys/levels.rs`, and `upgrade` in the simulator.
 

@@ -1,7 +1,7 @@
 //! A process: it steps the nodes of all its groups as one. Without groups that is the root group's.
 //!
 //! Each group runs the same protocol. The host adds the rules between them,
-//! which `docs/internals/protocol.md#groups` states and argues. Like a node it is a plain state
+//! which `docs/internals/groups.md` states and argues. Like a node it is a plain state
 //! machine. To its driver it shows one log, one frame for each peer, and one answer for each
 //! request.
 //!

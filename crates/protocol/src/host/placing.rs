@@ -2,7 +2,7 @@
 //! and places them (L-1 to L-3).
 //!
 //! The first check only spares the cluster two epoch changes for rules that will be refused. See
-//! `docs/internals/protocol.md#late-rules`.
+//! `docs/internals/groups.md#late-rules`.
 
 use std::sync::Arc;
 use std::time::Duration;

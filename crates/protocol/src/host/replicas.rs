@@ -2,7 +2,7 @@
 //!
 //! The seating in the root group's decrees says which members each group should have, and a group's
 //! own decrees say which it has. A node has a replica while either names it, and until a
-//! replacement is complete (I-39). See `docs/internals/protocol.md#moving-a-replica`.
+//! replacement is complete (I-39). See `docs/internals/groups.md#moving-a-replica`.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! The code of thunks, as a node deals with it: what it declares and hears, which transactions it
 //! refuses for lack of code, and what a missing thunk stops.
 //!
-//! Coordinators apply the rules of `docs/internals/protocol.md#code-declarations` here. Every way
+//! Coordinators apply the rules of `docs/internals/deploys.md#code-declarations` here. Every way
 //! of submitting comes through here. In a process with groups, the root group's node declares and
 //! judges for all of them.
 

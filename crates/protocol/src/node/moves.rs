@@ -1,7 +1,7 @@
 //! How a group follows the seating: learners catch up, members keep for them what they need, and a
 //! decree replaces one member at a time.
 //!
-//! See `docs/internals/protocol.md#moving-a-replica`. The host decides which replicas the process
+//! See `docs/internals/groups.md#moving-a-replica`. The host decides which replicas the process
 //! has. Tests: `tests/groups/moves.rs`, and `sim/tests/moves.rs`.
 
 use std::collections::BTreeMap;

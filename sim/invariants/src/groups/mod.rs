@@ -1,4 +1,4 @@
-//! I-20 to I-30: the rules between groups, which `docs/internals/protocol.md#groups` states.
+//! I-20 to I-30: the rules between groups, which `docs/internals/groups.md` states.
 //!
 //! Each group has a watcher for I-1 to I-14, and that of the root group holds the others.
 //! Their accounts say which records are final where. From these alone follows which transactions

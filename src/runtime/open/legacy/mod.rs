@@ -1,6 +1,6 @@
 //! Starts a node in a cluster that may have nodes of earlier releases (M-2).
 //!
-//! See `docs/internals/protocol.md#data-from-below-the-floor`. Tests: `tests/deploys/levels.rs`.
+//! See `docs/internals/deploys.md#data-from-below-the-floor`. Tests: `tests/deploys/levels.rs`.
 
 pub(super) mod heir;
 

@@ -1,7 +1,7 @@
 //! Which keys are hot, and which group runs the calls that write them.
 //!
 //! This is only advice, since a record names its runner. Fronts come to the same choice without a
-//! message as long as they see similar calls. See `docs/internals/protocol.md#chains`. Tests:
+//! message as long as they see similar calls. See `docs/internals/groups.md#chains`. Tests:
 //! `sim/tests/chains.rs`.
 
 use std::collections::BTreeMap;

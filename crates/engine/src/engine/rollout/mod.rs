@@ -1,6 +1,6 @@
 //! Changes of the code while the cluster runs: of the program's build, and of Plimsoll's level.
 //!
-//! `docs/internals/protocol.md` states the rules.
+//! `docs/internals/deploys.md` states the rules.
 
 pub(crate) mod builds;
 pub(crate) mod code;

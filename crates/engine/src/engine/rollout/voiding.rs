@@ -3,7 +3,7 @@
 //!
 //! Voiding discards transactions, so it is safe only if none of them can have been answered. This
 //! module chooses what to propose, and each member judges that for itself in
-//! [`consent`](super::consent). in `docs/internals/protocol.md`.
+//! [`consent`](super::consent). in `docs/internals/deploys.md`.
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //!
 //! The partner says what it has of a record's keys while earlier records of the same runner are
 //! pending (H-1). The runner puts its own writes on top (H-2), as far as it remembers them (H-3).
-//! See `docs/internals/protocol.md#chains`. Tests: `sim/tests/chains.rs`.
+//! See `docs/internals/groups.md#chains`. Tests: `sim/tests/chains.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

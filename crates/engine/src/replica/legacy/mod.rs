@@ -2,7 +2,7 @@
 //!
 //! A directory from below the floor is not converted. It is *lifted*: it gets a format of its own,
 //! and runs at the floor without asking the other members. See
-//! `docs/internals/protocol.md#data-from-below-the-floor`.
+//! `docs/internals/deploys.md#data-from-below-the-floor`.
 
 use super::format::Format;
 use super::identity::Identity;

@@ -44,6 +44,8 @@ pub struct Upkeep {
     /// The tables that this round has yet to declare, with what the catalog has of them.
     due: VecDeque<(usize, Option<Box<TableState>>)>,
     stage: Stage,
+    /// Whether the last read of the marker has found a restore under way.
+    is_restoring: bool,
     /// How many switches there were when this round began, and when the jobs were last woken.
     switches: u32,
     woken_after: Option<u32>,
@@ -78,6 +80,7 @@ impl Upkeep {
             registry,
             due: VecDeque::new(),
             stage: Stage::Rest,
+            is_restoring: false,
             switches: 0,
             woken_after: None,
         }
@@ -117,7 +120,14 @@ impl Upkeep {
         if !self.due.is_empty() {
             // A restore brings a catalog of its own.
             self.stage = Stage::Marker;
-            return Chore::Read(ReadMode::Strict, Query::keys([Restoring::UNFINISHED.into()]));
+            // A strict read counts as another client at the gate, and would limit the restore to a
+            // share of the worker. So its end is awaited in snapshots.
+            let mode = if self.is_restoring {
+                ReadMode::Snapshot
+            } else {
+                ReadMode::Strict
+            };
+            return Chore::Read(mode, Query::keys([Restoring::UNFINISHED.into()]));
         }
         match failed_jobs(registry).filter(|_| self.woken_after != Some(self.switches)) {
             Some(query) => {
@@ -162,8 +172,14 @@ impl Upkeep {
                     self.due.extend((!is_done).then_some((index, stored)));
                 }
             }
-            Stage::Marker if found.keys[0].is_none() => self.stage = Stage::MayDeclare,
-            Stage::Marker => {}
+            Stage::Marker => {
+                // A snapshot may predate the marker, so only a strict read allows a declaration.
+                let was_strict = !self.is_restoring;
+                self.is_restoring = found.keys[0].is_some();
+                if was_strict && !self.is_restoring {
+                    self.stage = Stage::MayDeclare;
+                }
+            }
             Stage::Failures => match waking(found) {
                 Some(wake) => self.stage = Stage::MayWake(wake),
                 None => self.on_woken(),
@@ -208,4 +224,49 @@ pub fn waking(found: &Answer) -> Option<Administer> {
     let failures = rows.filter_map(|(key, row)| FAILURES.decode_row(key, &row.value).ok());
     let waiting = Vec::from_iter(failures.filter_map(|(id, failure)| failure.will_retry.then_some(id)));
     (!waiting.is_empty()).then_some(Administer::Wake(waiting))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use plimsoll_core::key::Value;
+    use plimsoll_core::table::Table;
+    use plimsoll_core::time::{Hlc, Timestamp};
+    use plimsoll_core::transaction::Versioned;
+
+    /// Runs one round over an empty catalog. Returns the mode in which the marker was read, and
+    /// whether the table was declared.
+    fn round(upkeep: &mut Upkeep, has_marker: bool) -> (Option<ReadMode>, bool) {
+        let (mut marker_mode, mut has_declared) = (None, false);
+        loop {
+            match upkeep.next(None, |_| false) {
+                Chore::Read(mode, query) => {
+                    let is_marker = query == Query::keys([Restoring::UNFINISHED.into()]);
+                    marker_mode = marker_mode.or(is_marker.then_some(mode));
+                    let row = (is_marker && has_marker).then(|| Versioned {
+                        timestamp: Timestamp::last_at(Hlc::ZERO),
+                        value: Value::new(""),
+                    });
+                    upkeep.on_rows(&Answer {
+                        keys: vec![row],
+                        ranges: Vec::new(),
+                    });
+                }
+                Chore::Declare(_) => has_declared = true,
+                Chore::Wake(_) => unreachable!("no job has failed"),
+                Chore::Rest(_) => return (marker_mode, has_declared),
+            }
+        }
+    }
+
+    #[test]
+    fn the_end_of_a_restore_is_awaited_in_snapshots_and_confirmed_strictly() {
+        let mut registry = Registry::with_builtins();
+        registry.table(Table::<u64, u64>::new("numbers")).unwrap();
+        let mut upkeep = Upkeep::new(Arc::new(registry));
+        assert_eq!(round(&mut upkeep, true), (Some(ReadMode::Strict), false));
+        assert_eq!(round(&mut upkeep, true), (Some(ReadMode::Snapshot), false));
+        assert_eq!(round(&mut upkeep, false), (Some(ReadMode::Snapshot), false));
+        assert_eq!(round(&mut upkeep, false), (Some(ReadMode::Strict), true));
+    }
 }

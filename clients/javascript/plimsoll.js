@@ -356,7 +356,20 @@ result};wake()});const stop=this.add(subscription,signal);const timer=setTimeout
 failure??this.#link.failure(void 0))},Math.min(deadlineMs,2**31-1));signal.addEventListener("abort",
 ()=>{wake()});try{for(let yielded;!signal.aborted;){const{newest,error}=state;if(newest&&newest.result!==
 yielded){yielded=newest.result;yield newest.output}else if(error)throw error;else await new Promise(
-resolve=>wake=resolve)}}finally{clearTimeout(timer);stop()}}};var DOUBTS_MAX=1e4;var URL_LENGTH_MAX=4e3;var Failed=class extends Error{status;answer;constructor(status,answer){
+resolve=>wake=resolve)}}finally{clearTimeout(timer);stop()}}};var decoder=new TextDecoder;function sendByFetch(url,common,init){const headers=new Headers(common);
+new Headers(init.headers).forEach((value,name)=>{headers.set(name,value)});return fetch(url,{...init,
+headers,cache:"no-store"})}function send(url,common,call){const{process,location}=globalThis;const name=/^https:/i.
+test(url)?"node:https":"node:http";const http=location===void 0?process?.getBuiltinModule?.(name):void 0;
+if(!http)return sendByFetch(url,common,call);return new Promise((resolve,reject)=>{const fail=cause=>{
+reject(new TypeError("the request failed",{cause}))};const options={method:call.method??"GET",headers:{
+...common,...call.headers}};const request=http.request(url,options,response=>{const parts=[];response.
+on("data",part=>parts.push(part));response.on("error",fail);response.on("end",()=>{resolve(replyOf(url,
+response,parts))})});request.on("error",fail);call.signal?.addEventListener("abort",()=>{request.destroy()});
+request.end(call.body)})}function replyOf(url,{statusCode:status,headers},parts){const content=new Uint8Array(
+parts.reduce((length,part)=>length+part.length,0));let offset=0;for(const part of parts){content.set(
+part,offset);offset+=part.length}return{ok:status>=200&&status<300,status,type:"basic",url,headers:{
+get:name=>headers[name]??null,has:name=>name in headers},text:()=>Promise.resolve(decoder.decode(content)),
+arrayBuffer:()=>Promise.resolve(content.buffer)}}var DOUBTS_MAX=1e4;var URL_LENGTH_MAX=4e3;var Failed=class extends Error{status;answer;constructor(status,answer){
 super(answer.reason??"no answer");this.status=status;this.answer=answer}};var Aborted=class extends Failed{get detail(){
 return this.answer.detail}};var Unknown=class extends Failed{id=this.answer.id??""};function newId(){
 return idAt(Date.now())}function idAt(unixMs){const random=hex(crypto.getRandomValues(new Uint8Array(
@@ -382,7 +395,7 @@ ne like http://127.0.0.1:7480`)}function unknown(id,cause){const reason=`the out
 nown; resend it under this id, or resolve it: ${cause.message}`;return new Unknown(cause.status,{outcome:"\
 unknown",id,reason})}var Misdated=class extends Failed{};function decode(entry){const part=(typed,raw)=>raw===
 void 0?typed:toBytes(raw);return[part(entry.key,entry.raw_key),part(entry.value,entry.raw_value)]}var Plimsoll=class{nodes;headers;deadlineMs;#racer=new Racer;#doubts=new Set;#clock=new Clock;#asksForIds=false;#starting=new Set;#subscriptions=new Subscriptions(
-{fetch:(url,init)=>this.#request(url,init),race:(attempt,closed)=>this.#race(attempt,closed),headers:()=>JSON.
+{fetch:(url,init)=>this.#openStream(url,init),race:(attempt,closed)=>this.#race(attempt,closed),headers:()=>JSON.
 stringify(this.headers),leave:node=>{this.#leave(node)},failure:cause=>this.#failure(cause)});constructor(nodes,{
 token,deadlineMs=1e4}={}){if(typeof nodes==="string"||nodes.length===0){throw new TypeError('give an\
  array of at least one node, like ["http://127.0.0.1:7480"]')}if(token&&/[^ -~]/.test(token.trim())){
@@ -421,9 +434,9 @@ closed));return outputs}subscribe(name,args,listener,{signal}={}){if(typeof list
 return idAt(this.#clock.now())}async status(id){return await this.#fetch("/v1/transactions/"+encodeURIComponent(
 id),"outcome")}async resolve(id){try{const path=`/v1/transactions/${encodeURIComponent(id)}/resolve`;
 return await this.#fetch(path,"outcome",{method:"POST"})}catch(error){throw error instanceof Failed&&
-error.status!==400?unknown(id,error):error}}async#request(url,init){const headers=new Headers(this.headers);
-new Headers(init.headers).forEach((value,name)=>{headers.set(name,value)});const response=await fetch(
-url,{...init,headers,cache:"no-store"});this.#clock.learn(response);this.#asksForIds||=response.headers.
+error.status!==400?unknown(id,error):error}}async#request(url,call){return this.#learnFrom(await send(
+url,this.headers,call))}async#openStream(url,init){return this.#learnFrom(await sendByFetch(url,this.
+headers,init))}#learnFrom(response){this.#clock.learn(response);this.#asksForIds||=response.headers.
 get("plimsoll-ids")==="ask";return response}async#idFor(thunk,args){const body=stringify2({call:thunk,
 arguments:args})??null;const headers={"Content-Type":"application/json"};return this.#race(async(node,signal)=>{
 const response=await this.#request(node+"/v1/ids",{method:"POST",body,headers,signal});if(response.status<
@@ -436,7 +449,7 @@ const{nodes,deadlineMs}=this;return this.#racer.run({nodes,deadlineMs,attempt,is
 last),closed,hedgeMinMs})}#leave(node){this.nodes.sort((a,b)=>Number(a===node)-Number(b===node))}#fetch(path,field,request={}){
 return this.#race(async(node,signal)=>expectJson(await this.#request(node+path,{...request,signal}),
 field))}async#page(query){const parameters=new URLSearchParams({hex:"true",limit:"1000",...query});return await this.#fetch(
-`/v1/scan?${parameters.toString()}`,"entries")}async#openWatch(query,node,signal){const response=await this.#request(
+`/v1/scan?${parameters.toString()}`,"entries")}async#openWatch(query,node,signal){const response=await this.#openStream(
 `${node}/v1/watch?${query.toString()}`,{signal});if(!response.ok)throw await failureOf(response);return{
 node,reader:await EventReader.open(response)}}#startWatch(query,closed){const start=this.#raceAtOnce(
 (node,signal)=>this.#openWatch(query,node,signal),closed);const ended=start.then(({reader})=>{if(closed.
@@ -451,14 +464,15 @@ yield{changes:said.changes,place:id??""}}this.#leave(opened.node);await new Prom
 resolve,BACKOFF_MIN_MS))}}async#submit(method,path,body,given){const request={method,body:body??null};
 try{return await this.#submitAs(given??this.nextId(),path,request,given==null)}catch(error){if(!(error instanceof
 Misdated))throw error;return this.#submitAs(this.nextId(),path,request,false)}}async#submitAs(id,path,request,isReplaceable){
-const headers=new Headers({"Idempotency-Key":id});if(request.method==="POST")headers.set("Content-Ty\
-pe","application/json");const wasBornExpired=this.#clock.expiryTest();let inDoubt=0;let early;const send=async(node,signal)=>{
+if(/[^ -~]/.test(id))throw new TypeError(`${JSON.stringify(id)} is not a transaction id; use newId()`);
+const headers={"Idempotency-Key":id};if(request.method==="POST")headers["Content-Type"]="application\
+/json";const wasBornExpired=this.#clock.expiryTest();let inDoubt=0;let early;const sendTo=async(node,signal)=>{
 inDoubt++;let time;try{const response=await this.#request(node+path,{...request,signal,headers});time=
 isReplaceable?timeOf(response):void 0;return await expectJson(response,"timestamp")}catch(error){if(hadNoEffect(
 error))inDoubt--;if(time!==void 0&&isFromFuture(error))early=error;const hasExpired=error instanceof
 Failed&&error.answer.expired===true;throw hasExpired&&time!==void 0&&wasBornExpired(time)?new Misdated(
 409,error.answer):error}};const sent=[];try{const committed=await this.#race(async(node,signal)=>{const attempt=early?
-Promise.reject(early):send(node,signal);sent.push(attempt);return attempt.catch(async error=>{if(early&&
+Promise.reject(early):sendTo(node,signal);sent.push(attempt);return attempt.catch(async error=>{if(early&&
 error===early)await Promise.allSettled(sent);throw error})});this.#doubts.delete(id);return committed}catch(error){
 if(!(error instanceof Failed)||error instanceof Misdated)throw error;if(early&&inDoubt===0&&isFromFuture(
 error))throw new Misdated(error.status,error.answer);const isAborted=error.answer.outcome==="aborted"&&

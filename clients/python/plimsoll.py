@@ -16,25 +16,29 @@ This module needs httpx and httpx-sse.
 from __future__ import annotations
 
 import asyncio
+import http.client
 import inspect
 import json
 import logging
 import math
 import os
 import random
+import select
+import socket
 import ssl
 import threading
 import time
+import types
 import uuid
 import weakref
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator, Mapping
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Literal, NoReturn, TypedDict, TypeVar, Union
-from urllib.parse import quote, urlencode
+from urllib.parse import quote, urlencode, urlsplit
 
 import httpx
 from httpx_sse import ServerSentEvent, aconnect_sse
@@ -97,10 +101,15 @@ _FEED_PAUSE_MIN, _FEED_PAUSE_MAX = 0.005, 0.2
 _URL_LENGTH_MAX = 4000
 # What a gateway answers by itself while it has no route to a node, as during a restart.
 _NO_ROUTE = (302, 303, 307, 404, 405, 421)
+# How many idle connections are kept, and for how many seconds.
+_KEPT_MAX, _KEPT_FOR = 32, 5.0
+# A longer body may not fit into the socket's buffer, so sending it could block a caller's thread.
+_DIRECT_BODY_MAX = 16 << 10
 
 _T = TypeVar("_T")
 _Key = TypeVar("_Key")
 _Row = TypeVar("_Row")
+_Attempt = Callable[[str], Coroutine[Any, Any, _T]]
 
 
 class Hex(TypedDict):
@@ -297,27 +306,39 @@ def _origin(node: str) -> str:
     raise ValueError(f"{node!r} is not a node's address; give one like http://127.0.0.1:7480")
 
 
-def _object(response: httpx.Response) -> dict[str, Any] | None:
+@dataclass
+class _Response:
+    node: str
+    status: int
+    headers: httpx.Headers | http.client.HTTPMessage
+    content: bytes
+
+    @property
+    def is_success(self) -> bool:
+        return 200 <= self.status < 300
+
+
+def _object(response: _Response) -> dict[str, Any] | None:
     with suppress(ValueError):
         if isinstance(answer := json.loads(response.content), dict):
             return answer
     return None
 
 
-def _failure(response: httpx.Response) -> Failed:
+def _failure(response: _Response) -> Failed:
     # A node gives a reason, and a gateway answers in its own format.
     answer = _object(response) or {}
-    text = {"reason": f"HTTP {response.status_code}: {response.text[:200]!r}"}
-    failed = Failed(response.status_code, answer or text)
-    failed._is_unrouted = response.status_code in _NO_ROUTE and "reason" not in answer
+    text = response.content[:200].decode(errors="replace")
+    failed = Failed(response.status, answer or {"reason": f"HTTP {response.status}: {text!r}"})
+    failed._is_unrouted = response.status in _NO_ROUTE and "reason" not in answer
     return failed
 
 
-def _invalid(response: httpx.Response) -> Failed:
-    return Failed(None, {"reason": f"invalid response from {response.url.netloc.decode()}"})
+def _invalid(response: _Response) -> Failed:
+    return Failed(None, {"reason": f"invalid response from {urlsplit(response.node).netloc}"})
 
 
-def _expect(response: httpx.Response, field: str) -> dict[str, Any]:
+def _expect(response: _Response, field: str) -> dict[str, Any]:
     """Returns the JSON of a successful response, which must have this field."""
     if not response.is_success:
         raise _failure(response)
@@ -362,9 +383,9 @@ def _unknown(id: str, cause: Failed) -> Unknown:
     return Unknown(cause.status, {"outcome": "unknown", "id": id, "reason": reason})
 
 
-def _time_of(response: httpx.Response) -> float | None:
+def _time_of(headers: httpx.Headers | http.client.HTTPMessage) -> float | None:
     """The cluster's time when a node answered, in Unix seconds. A gateway may not tell it."""
-    told = response.headers.get("plimsoll-time", "")
+    told = headers.get("plimsoll-time", "")
     return int(told) / 1000 if told.isdecimal() and len(told) < 15 else None
 
 
@@ -377,8 +398,8 @@ class _Clock:
     def now(self) -> float:
         return time.time_ns() / 1e9 + self._ahead
 
-    async def learn(self, response: httpx.Response) -> None:
-        if (told := _time_of(response)) is not None:
+    def learn(self, told: float | None) -> None:
+        if told is not None:
             self._ahead = told - time.time_ns() / 1e9
 
     def expiry_test(self) -> Callable[[float], bool]:
@@ -393,6 +414,141 @@ class _Clock:
             return told - elapsed - made > _SURELY_EXPIRED
 
         return was_born_expired
+
+
+class _Caller(threading.local):
+    """A synchronous call begins on its caller's thread, and moves to the event loop if it must wait."""
+
+    is_running = False
+    # For how long the attempt that runs on this thread may block it.
+    timeout = 0.0
+
+
+_caller = _Caller()
+
+
+@types.coroutine
+def _move_to_loop() -> Generator[None, None, None]:
+    """Suspends a coroutine that runs on a caller's thread. A task of the event loop resumes it."""
+    if _caller.is_running:
+        yield
+
+
+async def _fail(error: Exception) -> NoReturn:
+    raise error
+
+
+def _is_readable(connection: http.client.HTTPConnection, timeout: float) -> bool:
+    if not hasattr(select, "poll"):  # Windows, where `select` takes any socket.
+        return bool(select.select([connection.sock], [], [], timeout)[0])
+    poll = select.poll()
+    poll.register(connection.sock, select.POLLIN)
+    return bool(poll.poll(1000 * timeout))
+
+
+class _Connections:
+    """The blocking connections on which synchronous calls make their first attempts.
+
+    They cost a fraction of what the event loop does. A caller's thread only sends and awaits a
+    prompt answer, since it must be free to ask the next node. All that takes longer gets a thread.
+    """
+
+    def __init__(self, headers: dict[str, str], tls: ssl.SSLContext, deadline: float) -> None:
+        self._headers, self._tls, self._deadline = headers, tls, deadline
+        self._lock = threading.Lock()
+        # Each with its node and its last use, the latest last.
+        self._kept: list[tuple[str, float, http.client.HTTPConnection]] = []
+        self._is_closed = False
+
+    async def request(
+        self,
+        method: str,
+        node: str,
+        path: str,
+        body: bytes | None,
+        headers: dict[str, str],
+        on_send: Callable[[], None],
+    ) -> _Response:
+        address = urlsplit(node)
+        connection = self._take(node)
+        if connection is None:
+            if address.scheme == "https":
+                connection = http.client.HTTPSConnection(address.netloc, context=self._tls)
+            else:
+                connection = http.client.HTTPConnection(address.netloc)
+            connection.timeout = self._deadline
+            await self._in_thread(connection, connection.connect)
+
+        def receive() -> _Response:
+            response = connection.getresponse()
+            return _Response(node, response.status, response.headers, response.read())
+
+        try:
+            on_send()
+            connection.sock.settimeout(_caller.timeout if _caller.is_running else _HEDGE_MIN)
+            connection.request(method, address.path + path, body, self._headers | headers)
+            if _caller.is_running and _is_readable(connection, _caller.timeout):
+                response = receive()
+            else:
+                connection.sock.settimeout(self._deadline)
+                response = await self._in_thread(connection, receive)
+        except Exception:
+            connection.close()
+            raise
+        self._keep(node, connection)
+        return response
+
+    @staticmethod
+    async def _in_thread(connection: http.client.HTTPConnection, work: Callable[[], _T]) -> _T:
+        """Runs a blocking step. If that fails or is cancelled, the connection is closed."""
+        await _move_to_loop()
+        result: Future[_T] = Future()
+        result.set_running_or_notify_cancel()
+
+        def run() -> None:
+            try:
+                result.set_result(work())
+            except Exception as error:  # noqa: BLE001
+                result.set_exception(error)
+
+        # A pool would make attempts at a healthy node wait for those at a hung one.
+        threading.Thread(target=run, name="plimsoll-attempt", daemon=True).start()
+        sock = connection.sock
+        try:
+            return await asyncio.wrap_future(result)
+        except BaseException:
+            if sock is not None:
+                with suppress(OSError):
+                    sock.shutdown(socket.SHUT_RDWR)  # Wakes the thread.
+            result.add_done_callback(lambda _: connection.close())
+            raise
+
+    def _take(self, node: str) -> http.client.HTTPConnection | None:
+        while True:
+            with self._lock:
+                kept = next((one for one in reversed(self._kept) if one[0] == node), None)
+                if kept is None:
+                    return None
+                self._kept.remove(kept)
+            _, used_at, connection = kept
+            # An idle connection is readable if the node has closed it.
+            if time.monotonic() - used_at < _KEPT_FOR and not _is_readable(connection, 0):
+                return connection
+            connection.close()
+
+    def _keep(self, node: str, connection: http.client.HTTPConnection) -> None:
+        if connection.sock is None:  # The response has closed it.
+            return
+        with self._lock:
+            self._kept.append((node, time.monotonic(), connection))
+            if self._is_closed or len(self._kept) > _KEPT_MAX:
+                self._kept.pop(0)[2].close()
+
+    def close(self) -> None:
+        with self._lock:
+            self._is_closed = True
+            while self._kept:
+                self._kept.pop()[2].close()
 
 
 class _Nodes:
@@ -411,7 +567,7 @@ class _Nodes:
 
     def leave(self, node: str) -> None:
         """Makes this node the last one to be asked."""
-        self._origins.sort(key=lambda origin: origin == node)
+        self._origins = sorted(self._origins, key=lambda origin: origin == node)
 
     def _hedge(self, least: float) -> float:
         # Follows the latency, lest a distant or busy cluster get every request several times.
@@ -420,15 +576,38 @@ class _Nodes:
     def silence(self) -> Failed:
         return Failed(None, {"reason": f"no node answers within {self.deadline:g} s"})
 
-    async def race(
-        self, attempt: Callable[[str], Awaitable[_T]], backoff_max: float, hedge_min: float = 0
-    ) -> _T:
+    def _on_answer(self, node: str, latency: float) -> None:
+        origins = self._origins
+        first = origins.index(node)
+        self._origins = origins[first:] + origins[:first]
+        self._latencies.append(latency)
+
+    async def race(self, attempt: _Attempt[_T], backoff_max: float, hedge_min: float = 0) -> _T:
         """Returns the first result. Raises the first final failure, or the last at the deadline."""
         now = next_start = time.monotonic()
         end, hedge = now + self.deadline, self._hedge(hedge_min)
-        due = dict.fromkeys(self._origins, now)
+        origins, begun = self._origins, None
+        if _caller.is_running and now < end:
+            _caller.timeout = min(hedge, self.deadline)
+            begun = attempt(origins[0])
+            try:
+                begun.send(None)
+            except StopIteration as answered:
+                self._on_answer(origins[0], time.monotonic() - now)
+                result: _T = answered.value
+                return result
+            except Exception as failure:
+                if isinstance(failure, Failed) and _is_final(failure):
+                    self._on_answer(origins[0], time.monotonic() - now)
+                    raise
+                begun = _fail(failure)
+            await _move_to_loop()
+        due = dict.fromkeys(origins, now)
         backoff = dict.fromkeys(due, _BACKOFF_MIN)
         running: dict[asyncio.Future[_T], tuple[str, float]] = {}
+        if begun is not None:
+            running[asyncio.ensure_future(begun)] = origins[0], now
+            next_start, due[origins[0]] = now + hedge, now + 3 * hedge
         last = self.silence()
         try:
             while (now := time.monotonic()) < end:
@@ -450,9 +629,7 @@ class _Nodes:
                     node, began = running.pop(task)
                     error = task.exception()
                     if error is None or (isinstance(error, Failed) and _is_final(error)):
-                        first = self._origins.index(node)
-                        self._origins = self._origins[first:] + self._origins[:first]
-                        self._latencies.append(now - began)
+                        self._on_answer(node, now - began)
                         return task.result()
                     if not isinstance(error, Exception):
                         raise error
@@ -490,9 +667,9 @@ class _Events:
             async with aconnect_sse(
                 http, method, node + path, content=body, headers=headers, timeout=_SILENCE_MAX
             ) as source:
-                if not source.response.is_success:
-                    await source.response.aread()
-                    raise _failure(source.response)
+                if not (response := source.response).is_success:
+                    content = await response.aread()
+                    raise _failure(_Response(node, response.status_code, response.headers, content))
                 async for event in source.aiter_sse():
                     yield event
 
@@ -913,7 +1090,7 @@ class AsyncPlimsoll:
         else:
             tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         self._nodes = _Nodes(origins, deadline)
-        self._doubts: dict[str, None] = {}
+        self._doubts: OrderedDict[str, None] = OrderedDict()
         self._clock = _Clock()
         self._asks_for_ids = False
         # The first connections of new watches, for which other requests wait.
@@ -924,10 +1101,11 @@ class AsyncPlimsoll:
             verify=tls,
             timeout=deadline,
             # With a limit, attempts at a hung node would hold up those at the others.
-            limits=httpx.Limits(max_connections=None, max_keepalive_connections=32),
+            limits=httpx.Limits(max_connections=None, max_keepalive_connections=_KEPT_MAX),
             trust_env=False,
-            event_hooks={"response": [self._clock.learn, self._learn_of_groups]},
+            event_hooks={"response": [self._on_response]},
         )
+        self._connections = _Connections(headers, tls, deadline)
         self._pool = _StreamPool(self._nodes, self._http)
 
     async def __aenter__(self) -> Self:
@@ -941,6 +1119,7 @@ class AsyncPlimsoll:
         self._pool.close()
         for start in self._starting:
             start.cancel()
+        self._connections.close()
         await self._http.aclose()
 
     async def call(self, thunk: str, arguments: object, id: str | None = None) -> Any:
@@ -978,17 +1157,17 @@ class AsyncPlimsoll:
         if not (key := to_bytes(key)):
             entries = (await self._page({"to": "00", "mode": mode}))["entries"]
             return to_bytes(entries[0]["value"]) if entries else None
-        path = _key_path(key) + "&" + urlencode({"mode": mode})
+        path = f"{_key_path(key)}&mode={quote(mode, safe='')}"
 
         async def attempt(node: str) -> bytes | None:
-            response = await self._http.get(node + path)
+            response = await self._request("GET", node, path)
             # A gateway's own page or 404 says nothing about the key.
             is_of_node = "plimsoll-at" in response.headers
             if response.is_success:
                 if is_of_node:
                     return response.content
                 raise _invalid(response)
-            if response.status_code == 404 and is_of_node:
+            if response.status == 404 and is_of_node:
                 return None
             raise _failure(response)
 
@@ -1041,6 +1220,8 @@ class AsyncPlimsoll:
 
     async def _await_watches(self) -> None:
         if self._starting:
+            await _move_to_loop()
+        if self._starting:
             await asyncio.wait(self._starting)
 
     async def _open_watch(self, query: dict[str, str], node: str) -> _Events:
@@ -1081,8 +1262,8 @@ class AsyncPlimsoll:
 
         async def post(step: str, body: object) -> dict[str, Any]:
             async def attempt(node: str) -> dict[str, Any]:
-                url = f"{node}/v1/feeds/{quote(feed, safe='')}/{step}"
-                return _expect(await self._http.post(url, json=body), "continues")
+                path = f"/v1/feeds/{quote(feed, safe='')}/{step}"
+                return _expect(await self._request("POST", node, path, _json(body)), "continues")
 
             if has_begun:
                 return await self._outlast(attempt, _FEED_HEDGE_MIN)
@@ -1207,7 +1388,7 @@ class AsyncPlimsoll:
 
     async def _race(
         self,
-        attempt: Callable[[str], Awaitable[_T]],
+        attempt: _Attempt[_T],
         backoff_max: float = _BACKOFF_MAX,
         hedge_min: float = 0,
     ) -> _T:
@@ -1222,25 +1403,54 @@ class AsyncPlimsoll:
         return partial(self._pool.remove, subscription)
 
     async def _fetch(self, method: str, path: str, field: str, body: bytes | None = None) -> Any:
-        headers = {"Content-Type": "application/json"} if body else {}
-
         async def attempt(node: str) -> dict[str, Any]:
-            response = await self._http.request(method, node + path, content=body, headers=headers)
-            return _expect(response, field)
+            return _expect(await self._request(method, node, path, body), field)
 
         return await self._race(attempt)
 
-    async def _learn_of_groups(self, response: httpx.Response) -> None:
-        self._asks_for_ids |= response.headers.get("plimsoll-ids") == "ask"
+    async def _request(
+        self,
+        method: str,
+        node: str,
+        path: str,
+        body: bytes | None = None,
+        id: str | None = None,
+        on_send: Callable[[], None] = lambda: None,
+    ) -> _Response:
+        """Calls `on_send` once there is a connection, before the first byte of the request leaves."""
+        headers = {} if id is None else {"Idempotency-Key": id}
+        if method == "POST" and body:
+            headers["Content-Type"] = "application/json"
+        if _caller.is_running and len(body or b"") <= _DIRECT_BODY_MAX:
+            response = await self._connections.request(method, node, path, body, headers, on_send)
+            self._learn(response.headers)
+            return response
+
+        async def trace(event: str, _: object) -> None:
+            if event.endswith("send_request_headers.started"):
+                on_send()
+
+        await _move_to_loop()
+        answer = await self._http.request(
+            method, node + path, content=body, headers=headers, extensions={"trace": trace}
+        )
+        return _Response(node, answer.status_code, answer.headers, answer.content)
+
+    async def _on_response(self, response: httpx.Response) -> None:
+        self._learn(response.headers)
+
+    def _learn(self, headers: httpx.Headers | http.client.HTTPMessage) -> None:
+        self._clock.learn(_time_of(headers))
+        if headers.get("plimsoll-ids") == "ask":
+            self._asks_for_ids = True
 
     async def _id_for(self, thunk: str, arguments: object) -> str | None:
         """Returns an id that keeps a call within its group, unless the call itself is at fault."""
         body = _json({"call": thunk, "arguments": arguments})
 
         async def attempt(node: str) -> str | None:
-            headers = {"Content-Type": "application/json"}
-            response = await self._http.post(node + "/v1/ids", content=body, headers=headers)
-            return None if response.is_client_error else str(_expect(response, "id")["id"])
+            response = await self._request("POST", node, "/v1/ids", body)
+            return None if 400 <= response.status < 500 else str(_expect(response, "id")["id"])
 
         return await self._race(attempt)
 
@@ -1266,7 +1476,7 @@ class AsyncPlimsoll:
                 return
             query.update(after=page["next"], mode="at:" + page["at"])
 
-    async def _outlast(self, attempt: Callable[[str], Awaitable[_T]], hedge_min: float = 0) -> _T:
+    async def _outlast(self, attempt: _Attempt[_T], hedge_min: float = 0) -> _T:
         """Like `_race`, without a deadline."""
         while True:
             try:
@@ -1289,36 +1499,29 @@ class AsyncPlimsoll:
         """Only an id that is new, and unknown to the caller, is replaceable after `_Misdated`."""
         if not (id.isascii() and id.isprintable()):
             raise ValueError(f"{id!r} is not a transaction id; use new_id()")
-        headers = {"Idempotency-Key": id}
-        if method == "POST":
-            headers["Content-Type"] = "application/json"
         # The attempts that may have arrived, and have not been refused.
         in_doubt: set[object] = set()
         is_over = False
         was_born_expired = self._clock.expiry_test()
         early: Failed | None = None
-        # One for each attempt, which is set when that has ended.
-        ends: list[asyncio.Event] = []
+        open_attempts = 0
 
         async def send(node: str) -> dict[str, Any]:
             nonlocal early
 
-            async def trace(event: str, _: object) -> None:
-                if event.endswith("send_request_headers.started"):
-                    # Cancellation takes a while, and the caller may have been told "no effect".
-                    if is_over:
-                        raise asyncio.CancelledError
-                    in_doubt.add(trace)
+            def on_send() -> None:
+                # Cancellation takes a while, and the caller may have been told "no effect".
+                if is_over:
+                    raise asyncio.CancelledError
+                in_doubt.add(on_send)
 
-            response = await self._http.request(
-                method, node + path, content=body, headers=headers, extensions={"trace": trace}
-            )
+            response = await self._request(method, node, path, body, id, on_send)
             try:
                 return _expect(response, "timestamp")
             except Failed as failed:
                 if _had_no_effect(failed):
-                    in_doubt.discard(trace)
-                if is_replaceable and (told := _time_of(response)) is not None:
+                    in_doubt.discard(on_send)
+                if is_replaceable and (told := _time_of(response.headers)) is not None:
                     if failed.answer.get("expired") and was_born_expired(told):
                         raise _Misdated(409, failed.answer) from None
                     if _is_from_future(failed):
@@ -1326,18 +1529,19 @@ class AsyncPlimsoll:
                 raise
 
         async def attempt(node: str) -> dict[str, Any]:
+            nonlocal open_attempts
             if early is None:
-                ends.append(end := asyncio.Event())
+                open_attempts += 1
                 try:
                     return await send(node)
                 except Failed as failed:
                     if failed is not early:
                         raise
                 finally:
-                    end.set()
+                    open_attempts -= 1
             # An id from the future becomes valid with time, so every attempt must be accounted for.
-            for other in ends:
-                await other.wait()
+            while open_attempts:
+                await asyncio.sleep(_BACKOFF_MIN)
             assert early is not None
             raise early
 
@@ -1368,7 +1572,7 @@ class AsyncPlimsoll:
             if in_doubt:
                 self._doubts[id] = None
                 if len(self._doubts) > _DOUBTS_MAX:
-                    del self._doubts[next(iter(self._doubts))]
+                    self._doubts.popitem(last=False)
 
 
 class _Background:
@@ -1398,6 +1602,19 @@ class _Background:
             return future.result()
         finally:
             future.cancel()  # After a KeyboardInterrupt.
+
+    @classmethod
+    def call(cls, coroutine: Coroutine[Any, Any, _T]) -> _T:
+        """Like `run`, but on this thread for as long as the coroutine does not `_move_to_loop`."""
+        was_running, _caller.is_running = _caller.is_running, True
+        try:
+            coroutine.send(None)
+        except StopIteration as done:
+            result: _T = done.value
+            return result
+        finally:
+            _caller.is_running = was_running
+        return cls.run(coroutine)
 
     @classmethod
     def iterate(cls, items: AsyncGenerator[_T, None]) -> Generator[_T, None, None]:
@@ -1472,23 +1689,23 @@ class Plimsoll:
 
     def call(self, thunk: str, arguments: object, id: str | None = None) -> Any:
         """Runs a thunk, such as `bank.transfer` or `bank.transfer@2`, and returns its output."""
-        return _Background.run(self._client.call(thunk, arguments, id))
+        return _Background.call(self._client.call(thunk, arguments, id))
 
     def operations(self, *operations: Mapping[str, object], id: str | None = None) -> list[Any]:
         """Atomically runs operations like `{"add": {"key": "n", "number": 1}}`. Returns results."""
-        return _Background.run(self._client.operations(*operations, id=id))
+        return _Background.call(self._client.operations(*operations, id=id))
 
     def put(self, key: Data, value: Data, id: str | None = None) -> str:
         """Writes a value, and returns the transaction's timestamp."""
-        return _Background.run(self._client.put(key, value, id))
+        return _Background.call(self._client.put(key, value, id))
 
     def delete(self, key: Data, id: str | None = None) -> bool:
         """Deletes a key, and returns whether it existed."""
-        return _Background.run(self._client.delete(key, id))
+        return _Background.call(self._client.delete(key, id))
 
     def get(self, key: Data, mode: str = "strict") -> bytes | None:
         """Returns the value of a key, or None."""
-        return _Background.run(self._client.get(key, mode))
+        return _Background.call(self._client.get(key, mode))
 
     def scan(
         self,
@@ -1540,7 +1757,7 @@ class Plimsoll:
 
     def query(self, name: str, arguments: object = None, mode: str = "strict") -> Any:
         """Runs a query function, and returns its output."""
-        return _Background.run(self._client.query(name, arguments, mode))
+        return _Background.call(self._client.query(name, arguments, mode))
 
     def live(self, name: str, arguments: object = None) -> Generator[Any, None, None]:
         """Yields the output of a query function, and again whenever it changes, without end."""
@@ -1592,8 +1809,8 @@ class Plimsoll:
 
     def status(self, id: str) -> Outcome:
         """Returns what one node knows of a transaction. After `none`, it may still take effect."""
-        return _Background.run(self._client.status(id))
+        return _Background.call(self._client.status(id))
 
     def resolve(self, id: str) -> Outcome:
         """Returns a transaction's outcome. One that has none yet is cancelled for good."""
-        return _Background.run(self._client.resolve(id))
+        return _Background.call(self._client.resolve(id))

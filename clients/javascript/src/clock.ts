@@ -1,10 +1,12 @@
+import type { Reply } from "./transport.js";
+
 /** Nodes keep outcomes for so long, and refuse an id that is older. */
 const OUTCOME_WINDOW_MS = 600_000;
 /** Far more than the clocks of nodes differ. */
 const MARGIN_MS = 5000;
 
-/** The cluster's time when a node answered, in Unix milliseconds. Nodes of 0.3.0 do not tell it. */
-export function timeOf(response: Response): number | undefined {
+/** The cluster's time when a node answered, in Unix milliseconds. A gateway may not tell it. */
+export function timeOf(response: Reply): number | undefined {
   const time = Number(response.headers.get("plimsoll-time"));
   return time > 0 && time < 2 ** 48 && Number.isInteger(time) ? time : undefined;
 }
@@ -17,7 +19,7 @@ export class Clock {
     return Math.max(0, Math.floor(Date.now() + this.#aheadMs));
   }
 
-  learn(response: Response): void {
+  learn(response: Reply): void {
     const time = timeOf(response);
     if (time !== undefined) this.#aheadMs = time - Date.now();
   }

@@ -18,6 +18,7 @@ import { BACKOFF_MIN_MS, Racer } from "./race.js";
 import { expectJson, failureOf, hadNoEffect, isFinal, isFromFuture, isUnrouted, valueOf } from "./responses.js";
 import { Subscription } from "./subscription.js";
 import { Subscriptions } from "./subscriptions.js";
+import { type Call, type Reply, send, sendByFetch } from "./transport.js";
 
 /** How many ids with an unknown outcome a client remembers. */
 const DOUBTS_MAX = 10_000;
@@ -181,7 +182,7 @@ function keyPath(key: Uint8Array): string {
   return `/v1/kv/${hex(key)}?hex=true`;
 }
 
-function queryRequest(name: string, args: unknown, mode: string): [string, RequestInit] {
+function queryRequest(name: string, args: unknown, mode: string): [string, Call] {
   const path = `/v1/query/${encodeURIComponent(name)}?mode=${encodeURIComponent(mode)}`;
   const body = stringify(args) ?? "{}";
   const whole = `${path}&args=${encodeURIComponent(body)}`;
@@ -281,7 +282,7 @@ export class Plimsoll<Api = unknown> {
   /** The first connections of new watches, for which other requests wait. */
   readonly #starting = new Set<Promise<unknown>>();
   readonly #subscriptions = new Subscriptions({
-    fetch: (url, init) => this.#request(url, init),
+    fetch: (url, init) => this.#openStream(url, init),
     race: (attempt, closed) => this.#race(attempt, closed),
     headers: () => JSON.stringify(this.headers),
     leave: (node) => {
@@ -511,13 +512,15 @@ export class Plimsoll<Api = unknown> {
     }
   }
 
-  async #request(url: string, init: RequestInit): Promise<Response> {
-    const headers = new Headers(this.headers);
-    new Headers(init.headers).forEach((value, name) => {
-      headers.set(name, value);
-    });
-    // Some frameworks cache what `fetch` returns, whatever the response says.
-    const response = await fetch(url, { ...init, headers, cache: "no-store" });
+  async #request(url: string, call: Call): Promise<Reply> {
+    return this.#learnFrom(await send(url, this.headers, call));
+  }
+
+  async #openStream(url: string, init: RequestInit): Promise<Response> {
+    return this.#learnFrom(await sendByFetch(url, this.headers, init));
+  }
+
+  #learnFrom<T extends Reply>(response: T): T {
     this.#clock.learn(response);
     this.#asksForIds ||= response.headers.get("plimsoll-ids") === "ask";
     return response;
@@ -557,7 +560,7 @@ export class Plimsoll<Api = unknown> {
     this.nodes.sort((a, b) => Number(a === node) - Number(b === node));
   }
 
-  #fetch(path: string, field: string, request: RequestInit = {}): Promise<unknown> {
+  #fetch(path: string, field: string, request: Call = {}): Promise<unknown> {
     return this.#race(async (node, signal) =>
       expectJson(await this.#request(node + path, { ...request, signal }), field),
     );
@@ -569,7 +572,7 @@ export class Plimsoll<Api = unknown> {
   }
 
   async #openWatch(query: URLSearchParams, node: string, signal: AbortSignal): Promise<Watching> {
-    const response = await this.#request(`${node}/v1/watch?${query.toString()}`, { signal });
+    const response = await this.#openStream(`${node}/v1/watch?${query.toString()}`, { signal });
     if (!response.ok) throw await failureOf(response);
     return { node, reader: await EventReader.open(response) };
   }
@@ -618,7 +621,7 @@ export class Plimsoll<Api = unknown> {
     }
   }
 
-  async #submit(method: string, path: string, body: BodyInit | undefined, given?: string): Promise<Committed> {
+  async #submit(method: string, path: string, body: Call["body"], given?: string): Promise<Committed> {
     const request = { method, body: body ?? null };
     try {
       return await this.#submitAs(given ?? this.nextId(), path, request, given == null);
@@ -630,14 +633,15 @@ export class Plimsoll<Api = unknown> {
   }
 
   /** @param isReplaceable Whether to throw `Misdated`. The id must be new, and unknown to the caller. */
-  async #submitAs(id: string, path: string, request: RequestInit, isReplaceable: boolean): Promise<Committed> {
-    const headers = new Headers({ "Idempotency-Key": id });
-    if (request.method === "POST") headers.set("Content-Type", "application/json");
+  async #submitAs(id: string, path: string, request: Call, isReplaceable: boolean): Promise<Committed> {
+    if (/[^ -~]/.test(id)) throw new TypeError(`${JSON.stringify(id)} is not a transaction id; use newId()`);
+    const headers: Record<string, string> = { "Idempotency-Key": id };
+    if (request.method === "POST") headers["Content-Type"] = "application/json";
     const wasBornExpired = this.#clock.expiryTest();
     // The attempts that may have arrived, and have not been refused.
     let inDoubt = 0;
     let early: Failed | undefined;
-    const send = async (node: string, signal: AbortSignal) => {
+    const sendTo = async (node: string, signal: AbortSignal) => {
       inDoubt++;
       let time: number | undefined;
       try {
@@ -654,7 +658,7 @@ export class Plimsoll<Api = unknown> {
     const sent: Promise<Committed>[] = [];
     try {
       const committed = await this.#race(async (node, signal) => {
-        const attempt = early ? Promise.reject(early) : send(node, signal);
+        const attempt = early ? Promise.reject(early) : sendTo(node, signal);
         sent.push(attempt);
         return attempt.catch(async (error: unknown) => {
           // An id from the future becomes valid with time, so every attempt must be accounted for.

@@ -3,6 +3,7 @@
 import { parse } from "./json.js";
 // The declarations of the package come from that one file, so the errors are defined there.
 import { type Answer, Failed } from "./plimsoll.js";
+import type { Reply } from "./transport.js";
 
 /** What a gateway answers by itself while it has no route to a node, as during a restart. */
 const NO_ROUTE = [302, 303, 307, 404, 405, 421];
@@ -17,7 +18,7 @@ function objectOf(text: string): Answer | undefined {
   }
 }
 
-export async function failureOf(response: Response): Promise<Failed> {
+export async function failureOf(response: Reply): Promise<Failed> {
   const text = await response.text();
   // A node gives a reason, and a gateway answers in its own format.
   const answer = objectOf(text);
@@ -33,7 +34,7 @@ export function isUnrouted(failed: Failed): boolean {
 }
 
 /** Returns the JSON of a successful response, which must have this field. */
-export async function expectJson(response: Response, field: string): Promise<unknown> {
+export async function expectJson(response: Reply, field: string): Promise<unknown> {
   if (!response.ok) throw await failureOf(response);
   const answer = objectOf(await response.text());
   if (answer && field in answer) return answer;
@@ -41,7 +42,7 @@ export async function expectJson(response: Response, field: string): Promise<unk
 }
 
 /** Returns the bytes of a successful response, unless it is a gateway's own page. */
-export async function valueOf(response: Response): Promise<Uint8Array> {
+export async function valueOf(response: Reply): Promise<Uint8Array> {
   const { headers } = response;
   // A gateway's CORS rules may hide the node's header, but never the type.
   const mayBeHidden = response.type === "cors" && headers.get("content-type") === "application/octet-stream";
@@ -56,7 +57,7 @@ export function isFinal(error: unknown): boolean {
   return error.status < 500 && error.status !== 408 && error.status !== 429;
 }
 
-/** Whether `fetch` failed before it sent anything. Browsers do not tell. */
+/** Whether a request failed before it sent anything. Browsers do not tell. */
 function isUnsent(cause: unknown): boolean {
   if (cause instanceof AggregateError) return cause.errors.every(isUnsent);
   const { syscall, code } = (cause ?? {}) as { syscall?: string; code?: string };

@@ -3,11 +3,11 @@
 //!
 //! This module implements `docs/internals/protocol.md#catching-up`, without snapshots. A node may
 //! see that others hold more of a stream than itself. If the missing part does not come in time,
-//! the node [asks](super::asking) for it with a `Fetch`. The answer is an ordinary append. A node that
-//! was asked then relays the stream, and the row of its coordinator, for a while. So two nodes that
-//! cannot reach each other, but both reach a third one, go on with about the delay of the detour.
-//! Without the relay, every tick would cost a time-out. Records that the other node has only in its
-//! log come one piece for each request, see `replay`.
+//! the node [asks](super::asking) for it with a `Fetch`. The answer is an ordinary append. A node
+//! that was asked then relays the stream, and the row of its coordinator, for a while. So two nodes
+//! that cannot reach each other, but both reach a third one, go on with about the delay of the
+//! detour. Without the relay, every tick would cost a time-out. Records that the other node has
+//! only in its log come one piece for each request, see `replay`.
 //!
 //! These machines do not decide which pieces exist, or how they are sent. `node` asks them what is
 //! due, and does it.

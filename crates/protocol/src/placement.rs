@@ -46,8 +46,8 @@ impl Placement {
         if chosen.is_empty() { able.clone() } else { chosen }
     }
 
-    /// The coordinators of `ended` that are not among the `next` ones, although this placement would
-    /// have chosen them. So they have resigned, or were removed for ill health.
+    /// The coordinators of `ended` that are not among the `next` ones, although this placement
+    /// would have chosen them. So they have resigned, or were removed for ill health.
     pub(crate) fn left_out(&self, ended: &[NodeId], next: &[NodeId]) -> Vec<NodeId> {
         let wanted = self.choose(&ended.iter().chain(next).copied().collect(), ended);
         let removed = ended.iter().copied().filter(|node| !next.contains(node));

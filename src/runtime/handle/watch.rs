@@ -50,8 +50,8 @@ const CLOCKS_APART: Duration = Duration::from_secs(1);
 /// Each change comes at least once: exactly once from one watch, and again from a watch that begins
 /// at an earlier place. The watch fetches changes only while a caller waits in [`Watch::next`], so
 /// a slow consumer costs no memory. A consumer that falls behind by more than what is
-/// [kept](crate::limits::VERSION_RETENTION) gets [`WatchError::Collected`]. A remote handle refuses to
-/// begin more than [`REMOTE_WATCHES_MAX`](crate::limits::REMOTE_WATCHES_MAX) at a time.
+/// [kept](crate::limits::VERSION_RETENTION) gets [`WatchError::Collected`]. A remote handle refuses
+/// to begin more than [`REMOTE_WATCHES_MAX`](crate::limits::REMOTE_WATCHES_MAX) at a time.
 ///
 /// To get everything, read the range at a snapshot, and watch after that snapshot:
 ///

@@ -36,7 +36,7 @@ macro_rules! page {
         #[doc = "[backup]: crate::guide#other-pages"]
         #[doc = "[cluster]: crate::guide#other-pages"]
         #[doc = "[guarantees]: crate::guide#other-pages"]
-        #[doc = "[levels]: crate::guide#other-pages"]
+        #[doc = "[internals]: crate::guide#other-pages"]
         #[doc = "[members]: crate::guide#other-pages"]
         #[doc = "[http]: crate::guide#other-pages"]
         #[doc = "[monitoring]: crate::guide#other-pages"]

@@ -105,7 +105,7 @@ pub struct Transactions {
 pub struct RegionReport {
     /// From the intended start of a transaction to its answer.
     pub commit_ms: Percentiles,
-    /// The least commit latency that the delays between the nodes allow.
+    /// The commit latency that the delays between the nodes would cause without leads.
     pub bound_ms: f64,
     /// Like `commit_ms`, for strict reads.
     pub strict_read_ms: Percentiles,

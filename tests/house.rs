@@ -84,6 +84,7 @@ const NO_MACHINES: &[&str] = &[
 
 /// Modules of the protocol that its machines may name.
 const WORDS_OF_THE_PROTOCOL: &[&str] = &[
+    "asking",
     "stream",
     "delay",
     "change",

@@ -481,7 +481,12 @@ class _Connections:
 
         def receive() -> _Response:
             response = connection.getresponse()
-            return _Response(node, response.status, response.headers, response.read())
+            has_length = response.chunked or response.length is not None
+            content = response.read()
+            if not (has_length or content):
+                # `http.client` takes a connection that ends within the headers for an empty body.
+                raise http.client.IncompleteRead(content)
+            return _Response(node, response.status, response.headers, content)
 
         try:
             on_send()

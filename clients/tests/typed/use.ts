@@ -38,7 +38,8 @@ export async function right(node: string): Promise<void> {
 
   const misspelt = { room: "ts", size: 1, aftr: first.next };
   same(await db.query("forum.history", misspelt).catch((error: unknown) => error instanceof Failed && error.status), 400);
-  same((await new Plimsoll<Api>([node]).query("forum.history", misspelt)).next, first.next);
+  const plain = new Plimsoll<Api>([node]).query("forum.history", misspelt);
+  same(await plain.catch((error: unknown) => error instanceof Failed && error.status), 400);
   await consume(db);
 }
 

@@ -140,6 +140,9 @@ impl Detector {
             for node in decree.suspended() {
                 if let Some(signs) = self.signs.get_mut(&node) {
                     signs.outings.push(now.monotonic.minus(age));
+                    // The monotonic clock begins with the process, so the removal may seem to have
+                    // just happened. Hearing the node now does not show that it was only slow.
+                    signs.was_gone = true;
                 }
             }
         }
@@ -630,6 +633,25 @@ impl Detector {
         let is_suspect = |node: &NodeId| lost.contains(node) || unresponsive.contains(node) || is_dropped(node);
         let others = self.coordinators(membership).map(|(node, _)| *node);
         others.filter(|node| *node != self.own).filter(is_suspect).collect()
+    }
+
+    /// The coordinators whose removal this node would agree to: its suspects, and those that have
+    /// lately held back the watermark. Each node measures that in windows of its own, so a majority
+    /// would seldom find a coordinator with lossy links limping at the same moment.
+    pub(crate) fn doubted(
+        &self,
+        liveness: &Liveness,
+        membership: &Membership,
+        is_fenced: bool,
+        now: Monotonic,
+        profile: &Profile,
+    ) -> Vec<NodeId> {
+        let suspects = self.suspects(liveness, membership, is_fenced, now, profile);
+        let is_doubted = |(node, signs): &(&NodeId, &Signs)| {
+            suspects.contains(node) || **node != self.own && signs.lag.was_late(now)
+        };
+        let doubted = self.coordinators(membership).filter(is_doubted);
+        doubted.map(|(node, _)| *node).collect()
     }
 
     /// The nodes that should coordinate next; none if these are the current coordinators. A

@@ -32,6 +32,12 @@ impl Lag {
         }
     }
 
+    /// Whether it was late for too long in either window. An idle cluster begins no new window, so
+    /// old ones do not count.
+    pub(super) fn was_late(&self, now: Monotonic) -> bool {
+        now.since(self.since) < Self::WINDOW * 2 && self.late_for.max(self.late_before) > Self::LATE_MAX
+    }
+
     pub(super) fn is_limping(&self) -> bool {
         self.late_for.min(self.late_before) > Self::LATE_MAX
     }

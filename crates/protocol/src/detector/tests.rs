@@ -305,6 +305,23 @@ fn who_holds_the_others_back_for_a_fifth_of_the_time_is_out() {
 }
 
 #[test]
+fn one_late_window_is_enough_to_agree_to_a_removal_but_not_to_propose_it() {
+    let (all, profile) = (membership(&[1, 2, 3, 4, 5]), Profile::lan());
+    let mut watcher = Watcher::new(node(1), &all, at(0));
+    let mut doubted_at = Vec::new();
+    for time in (10..4_000).step_by(10) {
+        assert_eq!(active(&mut watcher, &[2, 3, 4, 5], time, time + 1), None);
+        let Watcher { detector, liveness } = &mut watcher;
+        let behind = if (1_100..1_600).contains(&time) { 90 } else { 0 };
+        detector.on_compared(liveness, [(node(5), ms(behind))], &[], at(time));
+        if detector.doubted(liveness, &all, false, at(time), &profile) == [node(5)] {
+            doubted_at.push(time);
+        }
+    }
+    assert_eq!(doubted_at, Vec::from_iter((1_300..3_000).step_by(10)));
+}
+
+#[test]
 fn who_was_put_out_rests_longer_each_time_and_does_not_ask_for_himself() {
     let (all, four, profile) = (membership(&[1, 2, 3, 4, 5]), membership(&[1, 2, 3, 4]), Profile::lan());
     let mut detector = Watcher::new(node(1), &all, at(0));

@@ -92,8 +92,8 @@ impl Succession {
         }
     }
 
-    /// Tells the other members which coordinators this one suspects. It does so even if it hears no
-    /// majority, because a proposer that hears it may.
+    /// Tells the other members which coordinators this one would agree to remove. It does so even
+    /// if it hears no majority, because a proposer that hears it may.
     fn report_suspects(
         &mut self,
         liveness: &Liveness,
@@ -106,7 +106,7 @@ impl Succession {
         }
         let suspects = self
             .detector
-            .suspects(liveness, &self.ending, self.is_fenced(), now, profile);
+            .doubted(liveness, &self.ending, self.is_fenced(), now, profile);
         if suspects.is_empty() {
             return;
         }

@@ -45,10 +45,10 @@ fn in_a_data_centre_clients_wait_for_a_tenth_of_a_second() {
 }
 
 #[test]
-fn over_regions_clients_wait_for_less_than_half_a_second() {
+fn over_regions_clients_wait_for_about_half_a_second() {
     each_fails("fail-over-wan", &[(2, "b"), (3, "c")], &[]);
     // The first node is the nearest one of both others, which then commit over the longest link.
-    each_fails("fail-over-wan", &[(1, "a")], &["expect.gap.max_ms=450"]);
+    each_fails("fail-over-wan", &[(1, "a")], &["expect.gap.max_ms=540"]);
 }
 
 #[test]

@@ -62,6 +62,8 @@ fn a_node_that_is_only_slow_or_has_a_wrong_clock_excuses_no_stall() {
         let pause = std::mem::take(&mut scenario.faults.pause);
         scenario.faults = toml::from_str(fault).unwrap();
         scenario.faults.pause = pause;
+        // Only the callers of the sound node count, so some must be there all the time.
+        scenario.workload.clients_per_region = 9;
         assert_eq!(report(&scenario, true).checks["progress"], Judgement::Fail, "{fault}");
     }
 }

@@ -539,7 +539,8 @@ impl<C: Clients> World<C> {
                 self.spread_rot(time_us);
                 self.step_subscriber(time_us);
                 self.step_consumer(time_us);
-                if self.keeps_up && matches!(self.phase, Phase::Load | Phase::Tail) {
+                // An open call may be waiting for its table to be declared.
+                if self.keeps_up && matches!(self.phase, Phase::Load | Phase::Tail | Phase::Finish) {
                     for host in &mut self.hosts {
                         host.keep_up(time_us, &mut self.outside);
                     }

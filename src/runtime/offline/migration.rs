@@ -1,7 +1,7 @@
 //! Migrates a data directory of [format 1](super::first_format) where it is.
 //!
 //! A migration is a [rebuild](super::rebuild) into a folder beside the original files, which then
-//! move to `format-1`. See `docs/operate/upgrading.md#format-1`. Tests:
+//! move to `format-1`. See `docs/operate/earlier-releases.md#format-1`. Tests:
 //! `tests/compat/tests/first.rs`.
 
 use std::fs;

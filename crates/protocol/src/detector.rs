@@ -574,6 +574,26 @@ impl Detector {
         late
     }
 
+    /// The nodes whose logs are out of space, so that their streams are about to stop. There are
+    /// none unless a majority of the members has space, since no other epoch could commit either.
+    fn out_of_space(
+        &self,
+        liveness: &Liveness,
+        membership: &Membership,
+        now: Monotonic,
+        profile: &Profile,
+    ) -> Vec<NodeId> {
+        let is_full = |node: &NodeId| match *node == self.own {
+            true => liveness.is_log_full,
+            false => liveness.has_full_log(*node, now, profile),
+        };
+        let with_space = membership.members.iter().filter(|member| !is_full(member));
+        if with_space.count() < majority(membership.members.len()) {
+            return Vec::new();
+        }
+        self.signs.keys().filter(is_full).collect()
+    }
+
     /// The coordinators of `membership` that have not resigned.
     fn coordinators<'a>(&'a self, membership: &'a Membership) -> impl Iterator<Item = (&'a NodeId, &'a Signs)> {
         let coordinators = self.signs.iter().filter(|(node, _)| membership.is_coordinator(**node));
@@ -610,8 +630,9 @@ impl Detector {
     }
 
     /// The coordinators that this node would remove. Besides those that are lost, they are the
-    /// unresponsive ones, and in the root group those that another group has just removed: a front
-    /// needs every group to issue, and only the root group's backoff keeps it out of all.
+    /// unresponsive ones, those without log space, and in the root group those that another group
+    /// has just removed: a front needs every group to issue, and only the root group's backoff
+    /// keeps it out of all.
     pub(crate) fn suspects(
         &self,
         liveness: &Liveness,
@@ -630,7 +651,10 @@ impl Detector {
             let dropped_at = self.heard(liveness, *node).dropped_at;
             self.scope == Scope::Process && dropped_at.is_some_and(|at| now.since(at) < profile.suspect_after)
         };
-        let is_suspect = |node: &NodeId| lost.contains(node) || unresponsive.contains(node) || is_dropped(node);
+        let out_of_space = self.out_of_space(liveness, membership, now, profile);
+        let is_suspect = |node: &NodeId| {
+            lost.contains(node) || unresponsive.contains(node) || out_of_space.contains(node) || is_dropped(node)
+        };
         let others = self.coordinators(membership).map(|(node, _)| *node);
         others.filter(|node| *node != self.own).filter(is_suspect).collect()
     }
@@ -723,6 +747,7 @@ impl Detector {
             liveness.active_since,
             liveness.forgiven_at,
             liveness.has_pre_vote,
+            liveness.is_log_full,
             liveness.forgiven.saturating_sub(*forgiven),
         )
             .hash(state);

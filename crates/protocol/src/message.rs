@@ -117,7 +117,7 @@ impl Message {
 pub struct Suspicion {
     /// The epoch in which they coordinate.
     pub epoch: Epoch,
-    /// The coordinators.
+    /// The coordinators, and the sender itself if its log is out of space.
     pub suspects: Vec<NodeId>,
 }
 

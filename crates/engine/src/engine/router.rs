@@ -344,8 +344,14 @@ impl<C: Caller> Engine<C> {
             }
             Input::RowsChecked(check) => self.deploys.builds.row_check = Some(check),
             Input::PeerCode(peer, hashes) => self.code.compare(cx, peer, &hashes),
-            Input::LogFull => self.admission.resources.on_log_full(),
-            Input::LogHasRoom => self.admission.resources.on_log_has_room(),
+            Input::LogFull => {
+                self.admission.resources.on_log_full();
+                cx.root.set_log_full(true);
+            }
+            Input::LogHasRoom => {
+                self.admission.resources.on_log_has_room();
+                cx.root.set_log_full(false);
+            }
             Input::SyncTook(lasted) => self.meters.syncs.note(lasted),
             Input::FlushTook(lasted) => self.meters.flushes.note(lasted),
             Input::Failed(why) => self.halt(step, why),

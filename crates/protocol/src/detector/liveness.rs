@@ -26,6 +26,8 @@ pub(crate) struct Liveness {
     pub(super) forgiven: Duration,
     /// Whether a majority must suspect a coordinator before it is removed.
     pub(crate) has_pre_vote: bool,
+    /// Whether the log of this process is out of space.
+    pub(crate) is_log_full: bool,
 }
 
 /// What is known of one node.
@@ -45,6 +47,8 @@ pub(super) struct Heard {
     pub(super) is_gone: bool,
     /// When a group that owns keys has last removed it from its coordinators.
     pub(super) dropped_at: Option<Monotonic>,
+    /// When it has last said that its log is out of space.
+    log_full_at: Option<Monotonic>,
     pub(super) pauses: Pauses,
     /// Until when it may still be exchanging first greetings, each of which takes a round trip, and
     /// whether that is a guess because its distance is not known yet.
@@ -66,6 +70,7 @@ impl Liveness {
             forgiven_at: now,
             forgiven: Duration::ZERO,
             has_pre_vote: false,
+            is_log_full: false,
         };
         nodes.into_iter().for_each(|node| liveness.add(node, now));
         liveness
@@ -88,6 +93,7 @@ impl Liveness {
         let mut next = Self {
             forgiven: self.forgiven,
             has_pre_vote: self.has_pre_vote,
+            is_log_full: self.is_log_full,
             ..Self::new(nodes, now)
         };
         for (node, heard) in next.nodes.iter_mut() {
@@ -132,6 +138,19 @@ impl Liveness {
     pub(crate) fn has_echo(&self, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
         let echoed_at = self.nodes.get(&node).map_or(Monotonic(0), |heard| heard.echoed_at);
         now.since(echoed_at) < profile.suspect_after
+    }
+
+    /// Notes that another node says that its log is out of space.
+    pub(crate) fn on_log_full(&mut self, node: NodeId, now: Monotonic) {
+        if let Some(heard) = self.nodes.get_mut(&node) {
+            heard.log_full_at = Some(now);
+        }
+    }
+
+    /// Whether another node has said so recently. It repeats that for as long as it is true.
+    pub(super) fn has_full_log(&self, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
+        let said_at = self.nodes.get(&node).and_then(|heard| heard.log_full_at);
+        said_at.is_some_and(|at| now.since(at) < profile.suspect_after / 2)
     }
 
     /// Does not count a time as silence of other nodes.

@@ -322,6 +322,20 @@ fn one_late_window_is_enough_to_agree_to_a_removal_but_not_to_propose_it() {
 }
 
 #[test]
+fn a_coordinator_without_log_space_is_suspected_while_a_majority_has_space() {
+    let (all, profile) = (membership(&[1, 2, 3, 4, 5]), Profile::lan());
+    let Watcher { detector, mut liveness } = Watcher::new(node(1), &all, at(0));
+    liveness.has_pre_vote = true;
+    let suspects = |liveness: &Liveness| detector.suspects(liveness, &all, false, at(2), &profile);
+    assert_eq!(suspects(&liveness), []);
+    liveness.on_log_full(node(4), at(1));
+    liveness.on_log_full(node(5), at(1));
+    assert_eq!(suspects(&liveness), [node(4), node(5)]);
+    liveness.is_log_full = true;
+    assert_eq!(suspects(&liveness), []);
+}
+
+#[test]
 fn who_was_put_out_rests_longer_each_time_and_does_not_ask_for_himself() {
     let (all, four, profile) = (membership(&[1, 2, 3, 4, 5]), membership(&[1, 2, 3, 4]), Profile::lan());
     let mut detector = Watcher::new(node(1), &all, at(0));

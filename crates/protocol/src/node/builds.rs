@@ -52,6 +52,12 @@ impl Node {
         self.process.liveness.has_pre_vote = true;
     }
 
+    /// Notes whether the log is out of space. While it is, the others remove this node from the
+    /// coordinators.
+    pub fn set_log_full(&mut self, is_full: bool) {
+        self.process.liveness.is_log_full = is_full;
+    }
+
     /// Lets this process have a standing lead from now on.
     pub fn allow_lead(&mut self) {
         self.process.lead.is_allowed = true;

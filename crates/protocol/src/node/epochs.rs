@@ -105,7 +105,12 @@ impl GroupState {
         tracing::trace!(node = %self.config.id, %from, is_root = self.leads(), content = ?message, "a message of an epoch change");
         let mut said = Vec::new();
         match message {
-            Message::Suspicion(suspicion) => self.epochs.succession.on_suspicion(from, suspicion, now.monotonic),
+            Message::Suspicion(suspicion) => {
+                if suspicion.suspects.contains(&from) {
+                    process.liveness.on_log_full(from, now.monotonic);
+                }
+                self.epochs.succession.on_suspicion(from, suspicion, now.monotonic);
+            }
             Message::Prepare(prepare) => {
                 if !self.membership().is_member(self.config.id) {
                     return;

@@ -11,6 +11,7 @@ use crate::detector::Liveness;
 use crate::message::{Accept, Message, Prepare, Promise, Suspicion};
 use crate::proposer::{Goal, Proposal};
 use plimsoll_core::id::NodeId;
+use plimsoll_core::limits;
 use plimsoll_core::quorum::majority;
 use plimsoll_core::time::Monotonic;
 
@@ -93,7 +94,8 @@ impl Succession {
     }
 
     /// Tells the other members which coordinators this one would agree to remove. It does so even
-    /// if it hears no majority, because a proposer that hears it may.
+    /// if it hears no majority, because a proposer that hears it may. A member whose log is out of
+    /// space names itself, so that the others need not wait for its stream to stop.
     fn report_suspects(
         &mut self,
         liveness: &Liveness,
@@ -104,9 +106,11 @@ impl Succession {
         if !liveness.has_pre_vote {
             return;
         }
-        let suspects = self
+        let doubted = self
             .detector
             .doubted(liveness, &self.ending, self.is_fenced(), now, profile);
+        let own = liveness.is_log_full.then_some(self.own);
+        let suspects = Vec::from_iter(own.into_iter().chain(doubted).take(limits::COORDINATORS_MAX));
         if suspects.is_empty() {
             return;
         }

@@ -1,6 +1,6 @@
 # An image with one static program: docker build -t plimsoll -f packaging/Dockerfile .
 # docs/operate/cluster.md shows how to build it around a program with your own thunks.
-FROM docker.io/library/rust:1-bookworm AS build
+FROM docker.io/library/rust:1.100 AS build
 ARG PACKAGE=plimsoll-cli
 ARG BINARY=plimsoll
 ARG PLIMSOLL_COMMIT

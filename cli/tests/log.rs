@@ -90,7 +90,7 @@ fn a_panic_reaches_the_log_without_its_escape_codes() {
     const CHILD: &str = "PANICKING_CHILD";
     if std::env::var_os(CHILD).is_some() {
         // It refuses the arguments of a test, and leaves its hook behind.
-        plimsoll_cli::main_with(plimsoll_cli::registry());
+        let _ = plimsoll_cli::main_with(plimsoll_cli::registry());
         std::panic::catch_unwind(|| panic!("plain text")).unwrap_err();
         panic!("no user \x1b[2J\u{9b}\r");
     }

@@ -31,12 +31,12 @@ indexOf("\n");const lineEnd=crIndex===-1?lfIndex:lfIndex===-1?crIndex:crIndex<lf
 if(lineEnd===-1){return""}if(lineEnd===chunk.length-1&&chunk.charCodeAt(lineEnd)===CR){skippingLine=
 false;skipNextLineFeed=true;return""}skippingLine=false;return chunk.slice(lineEnd+(chunk.charCodeAt(
 lineEnd)===CR&&chunk.charCodeAt(lineEnd+1)===LF?2:1))}function storeTrailing(trailing){if(!trailing)
-return;if(trailing.charCodeAt(trailing.length-1)===CR){parseLine(trailing,0,trailing.length-1);if(checkForBufferOverflow())
-return;skipNextLineFeed=true;return}if(shouldBufferTrailing(trailing)){pendingFragments.push(trailing);
-pendingFragmentsLength=trailing.length;return}skippingLine=true}function shouldBufferTrailing(trailing){
-const firstCharCode=trailing.charCodeAt(0);return firstCharCode===58&&!!onComment||firstCharCode===100&&
-isPotentialField(trailing,"data")||firstCharCode===101&&isPotentialField(trailing,"event")||firstCharCode===
-105&&isPotentialField(trailing,"id")||firstCharCode===114&&isPotentialField(trailing,"retry")}function checkForBufferOverflow(){
+return;if(trailing.charCodeAt(trailing.length-1)===CR){skipNextLineFeed=true;parseLine(trailing,0,trailing.
+length-1);return}if(shouldBufferTrailing(trailing)){pendingFragments.push(trailing);pendingFragmentsLength=
+trailing.length;return}skippingLine=true}function shouldBufferTrailing(trailing){const firstCharCode=trailing.
+charCodeAt(0);return firstCharCode===58&&!!onComment||firstCharCode===100&&isPotentialField(trailing,
+"data")||firstCharCode===101&&isPotentialField(trailing,"event")||firstCharCode===105&&isPotentialField(
+trailing,"id")||firstCharCode===114&&isPotentialField(trailing,"retry")}function checkForBufferOverflow(){
 if(terminated)return true;if(maxBufferSize===void 0)return false;if(pendingFragmentsLength+(data?data.
 length-1:0)<=maxBufferSize)return false;terminated=true;pendingFragments.length=0;pendingFragmentsLength=
 0;id=void 0;data=void 0;eventType=void 0;skippingLine=false;skipNextLineFeed=false;onError===null||onError===
@@ -197,17 +197,18 @@ const replacedValue=typeof replacer==="function"?replacer.call({"":value},"",val
 replacedValue,"");function stringifyValue(value2,indent){if(Array.isArray(numberStringifiers)){const stringifier=numberStringifiers.
 find(item=>item.test(value2));if(stringifier){const str=stringifier.stringify(value2);if(typeof str!==
 "string"||!isNumber(str)){throw new Error(`Invalid JSON number: output of a number stringifier must \
-be a string containing a JSON number (output: ${str})`)}return str}}if(typeof value2==="boolean"||typeof value2===
-"number"||typeof value2==="string"||value2===null||value2 instanceof Date||value2 instanceof Boolean||
-value2 instanceof Number||value2 instanceof String){return JSON.stringify(value2)}if(isLosslessNumber(
-value2)){return value2.toString()}if(typeof value2==="bigint"){return value2.toString()}if(Array.isArray(
-value2)){return stringifyArray(value2,indent)}if(value2&&typeof value2==="object"){return stringifyObject(
-value2,indent)}return void 0}function stringifyArray(array,indent){if(array.length===0){return"[]"}const childIndent=resolvedSpace?
-indent+resolvedSpace:void 0;let str=resolvedSpace?"[\n":"[";for(let i=0;i<array.length;i++){const item=typeof replacer===
-"function"?replacer.call(array,String(i),array[i]):array[i];if(resolvedSpace){str+=childIndent}if(typeof item!==
-"undefined"&&typeof item!=="function"){const serialized=stringifyValue(item,childIndent);str+=serialized===
-void 0?"null":serialized}else{str+="null"}if(i<array.length-1){str+=resolvedSpace?",\n":","}}str+=resolvedSpace?
-`
+be a string containing a JSON number (output: ${str})`)}return str}}if(typeof value2==="string"){return JSON.
+stringify(value2)}if(typeof value2==="number"){return Number.isFinite(value2)?String(value2):"null"}
+if(typeof value2==="boolean"){return value2?"true":"false"}if(value2===null){return"null"}if(value2 instanceof
+Date||value2 instanceof Boolean||value2 instanceof Number||value2 instanceof String){return JSON.stringify(
+value2)}if(isLosslessNumber(value2)){return value2.toString()}if(typeof value2==="bigint"){return value2.
+toString()}if(Array.isArray(value2)){return stringifyArray(value2,indent)}if(value2&&typeof value2===
+"object"){return stringifyObject(value2,indent)}return void 0}function stringifyArray(array,indent){
+if(array.length===0){return"[]"}const childIndent=resolvedSpace?indent+resolvedSpace:void 0;let str=resolvedSpace?
+"[\n":"[";for(let i=0;i<array.length;i++){const item=typeof replacer==="function"?replacer.call(array,
+String(i),array[i]):array[i];if(resolvedSpace){str+=childIndent}if(typeof item!=="undefined"&&typeof item!==
+"function"){const serialized=stringifyValue(item,childIndent);str+=serialized===void 0?"null":serialized}else{
+str+="null"}if(i<array.length-1){str+=resolvedSpace?",\n":","}}str+=resolvedSpace?`
 ${indent}]`:"]";return str}function stringifyObject(object,indent){if(typeof object.toJSON==="functi\
 on"){return stringifyValue(object.toJSON(),indent)}const keys=Array.isArray(replacer)?[...new Set(replacer.
 map(String))]:Object.keys(object);if(keys.length===0){return"{}"}const childIndent=resolvedSpace?indent+

@@ -86,7 +86,7 @@ fn shown(result: Result<Json, Problem>, room: &AtomicUsize) -> String {
     let (status, mut json) = result.map_or_else(Problem::into_parts, |json| (StatusCode::OK, json));
     json["status"] = json!(status.as_u16());
     let text = json.to_string();
-    let fits = room.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |room| {
+    let fits = room.try_update(Ordering::Relaxed, Ordering::Relaxed, |room| {
         room.checked_sub(text.len())
     });
     if fits.is_ok() || json.as_object_mut().and_then(|json| json.remove("output")).is_none() {

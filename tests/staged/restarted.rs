@@ -42,7 +42,7 @@ fn never_reserving() -> Staging {
 async fn add_one(database: &Plimsoll, stage: Stage, disturbed: &AtomicU32) -> Result<PutNumbers, Abort> {
     let n: u64 = stage.get_as("n").await?.unwrap();
     let noise = stage.get_as::<u64>("noise").await?.unwrap_or(0);
-    let left = disturbed.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+    let left = disturbed.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
     if left.is_ok() {
         set(database, "noise", noise + 1).await;
     }

@@ -190,8 +190,8 @@ fn a_replica_goes_on_from_an_installed_snapshot_as_the_one_that_sent_it() {
     let mut peer = open(&ahead, &workload);
     let mut state = open(&behind, &workload);
     install(&mut peer, &mut state).expect("a sound disk");
-    for number in 0..workload.transactions.len() {
-        let id = workload.transactions[number].id;
+    for (number, transaction) in workload.transactions.iter().enumerate() {
+        let id = transaction.id;
         assert_eq!(
             state.status(id).expect("a sound disk"),
             peer.status(id).expect("a sound disk"),

@@ -36,7 +36,7 @@ fn damage_is_told_with_its_place_and_nothing_is_written_after_it() {
     let mut bytes = vec![9; 2 * BLOCK as usize];
     backend.read(0, &mut bytes).expect("these are sound");
     let error = backend.read(BLOCK, &mut bytes).expect_err("one of the two is not");
-    assert_eq!(error.kind(), std::io::ErrorKind::InvalidData);
+    assert_eq!(std::io::Error::from(error).kind(), std::io::ErrorKind::InvalidData);
     assert!(bytes.iter().all(|byte| *byte == 0), "nothing of it is given out");
     let failure = backend.failure().expect("it failed");
     assert!(matches!(&failure, StoreError::Damaged { .. }));
@@ -107,7 +107,7 @@ fn what_is_no_whole_block_or_behind_the_end_is_refused() {
     let error = backend
         .read(4 * BLOCK - 1, &mut [0; 2])
         .expect_err("the file ends before");
-    assert_eq!(error.kind(), std::io::ErrorKind::UnexpectedEof);
+    assert_eq!(std::io::Error::from(error).kind(), std::io::ErrorKind::UnexpectedEof);
     assert!(backend.failure().is_none(), "nothing has failed by that");
     let mut bytes = [0; 4];
     backend.read(2 * BLOCK - 2, &mut bytes).expect("the medium is sound");

@@ -63,7 +63,7 @@ fn run_in_child(row: Shortage) -> Result<(), String> {
 
     let mut stderr = child.stderr.take().unwrap();
     let (may_read, reads) = std::sync::mpsc::channel::<()>();
-    let mut unread = Some(may_read).filter(|_| row == Shortage::LogReader);
+    let mut unread = (row == Shortage::LogReader).then_some(may_read);
     let log = thread::spawn(move || {
         let _ = reads.recv();
         let mut log = Vec::new();

@@ -64,7 +64,14 @@ fn millis(literal: &LitStr) -> syn::Result<u64> {
 pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> syn::Result<TokenStream> {
     let mut options = Options::default();
     syn::meta::parser(|option| options.add(&option)).parse2(attribute)?;
-    let ItemFn { attrs, vis, sig, block } = syn::parse2(item)?;
+    let ItemFn {
+        attrs,
+        vis,
+        modifiers,
+        sig,
+        block,
+    } = syn::parse2(item)?;
+    modifiers.require_empty()?;
     let (function, kind) = (&sig.ident, type_of(&sig.ident));
     let name = options
         .name

@@ -6,7 +6,7 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 pub(crate) fn of_source(source: TokenStream) -> u64 {
     let mut texts = Vec::new();
     flatten(source, &mut texts);
-    let bytes = texts.iter().flat_map(|text| text.bytes().chain([b' ']));
+    let bytes = texts.iter().flat_map(|text| text.bytes().chain(*b" "));
     bytes.fold(0xCBF2_9CE4_8422_2325, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01B3)
     })

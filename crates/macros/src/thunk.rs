@@ -39,7 +39,14 @@ fn expand_as(
 ) -> syn::Result<TokenStream> {
     let function: ItemFn = syn::parse2(item)?;
     check(&function.sig)?;
-    let ItemFn { attrs, vis, sig, block } = function;
+    let ItemFn {
+        attrs,
+        vis,
+        modifiers,
+        sig,
+        block,
+    } = function;
+    modifiers.require_empty()?;
     let mut inputs = sig.inputs.iter();
     let evaluation = inputs.next().ok_or_else(|| {
         Error::new(

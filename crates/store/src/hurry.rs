@@ -103,7 +103,8 @@ fn attempt<T>(steps: usize, read: impl FnOnce() -> T) -> Option<T> {
     let before = left();
     set_left(Some(steps));
     let _end = Finally(|| set_left(before));
-    Some(read()).filter(|_| !has_given_up())
+    let found = read();
+    (!has_given_up()).then_some(found)
 }
 
 /// A load keeps its file open, and with it the lock on the data directory.

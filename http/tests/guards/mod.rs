@@ -346,7 +346,7 @@ async fn never_returns(site: &Site) {
 /// Keeps changing the key that streams follow.
 async fn while_written(site: &Site, work: impl Future) {
     let writing = async {
-        for number in 0_u64.. {
+        for number in 0..u64::MAX {
             site.put("open/k", &number.to_string()).await;
             sleep(Duration::from_millis(100)).await;
         }

@@ -37,8 +37,7 @@ impl Planted {
         if self != Self::OtherOrder || place != 0 {
             return;
         }
-        for pair in batch.records.chunks_exact_mut(2) {
-            let [(_, first), (_, second)] = pair else { continue };
+        for [(_, first), (_, second)] in batch.records.as_chunks_mut().0 {
             std::mem::swap(first, second);
         }
     }

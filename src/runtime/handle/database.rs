@@ -479,6 +479,10 @@ impl Plimsoll {
     /// # Errors
     ///
     /// The doubt remains. Try again.
+    #[expect(
+        clippy::result_large_err,
+        reason = "programs match on the error, and the call is rare"
+    )]
     pub async fn resolve(&self, target: TransactionId) -> Result<Resolution, ResolveError> {
         let failed = |error| ResolveError::Submit { target, error };
         let mut number = 0;

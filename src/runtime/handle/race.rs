@@ -23,7 +23,7 @@ use plimsoll_protocol::{Query, Reply};
 const LISTENS_AFTER: Duration = Duration::from_millis(10);
 
 /// The answers that replicas owe, each with the place of its replica.
-type Open = SmallVec<[(usize, oneshot::Receiver<Answer>); 1]>;
+type Open = SmallVec<(usize, oneshot::Receiver<Answer>), 1>;
 
 /// A race, and the answers that it waits for. Dropping it ends the race.
 pub(super) struct Running<'a> {

@@ -75,7 +75,7 @@ impl Claims {
     /// What it is expected to touch, if a runner in any group would need no more than these keys.
     pub fn keys(&self) -> Option<&Footprint> {
         let is_wide = |(_, region): &(GroupId, Region)| matches!(region, Region::Prefix(_));
-        Some(&self.seen).filter(|_| !self.regions.keys().any(is_wide))
+        (!self.regions.keys().any(is_wide)).then_some(&self.seen)
     }
 
     pub fn add_partition(&mut self, map: &GroupMap, hash: u64) {

@@ -44,8 +44,8 @@ pub(super) fn link(
     else {
         return Ok(false);
     };
-    let mut links = SmallVec::<[Key; 4]>::from_iter(annexed.links());
-    let mut writes = SmallVec::<[(Key, Value); 2]>::new();
+    let mut links = SmallVec::<Key, 4>::from_iter(annexed.links());
+    let mut writes = SmallVec::<(Key, Value), 2>::new();
     let all = entries.iter().map(|(key, entry)| (Key::new(key), entry));
     for (key, entry) in all.filter(|(key, _)| !links.contains(key)) {
         let is_free = entry.kind == Kind::Plain || entry.kind == Kind::Unique && evaluation.get(&key)?.is_none();
@@ -97,7 +97,7 @@ struct Before<'a> {
 }
 
 /// Writes of entries; `None` deletes one.
-type Changes = SmallVec<[(Key, Option<Value>); 4]>;
+type Changes = SmallVec<(Key, Option<Value>), 4>;
 
 /// One write, while its entries are checked.
 struct Write<'a> {

@@ -43,7 +43,7 @@ impl Coldness {
         if waits() != before {
             needed.store(WARM_RUNS, Ordering::Relaxed);
         } else {
-            let _ = needed.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |needed| needed.checked_sub(1));
+            let _ = needed.try_update(Ordering::Relaxed, Ordering::Relaxed, |needed| needed.checked_sub(1));
         }
         result
     }

@@ -269,7 +269,7 @@ static SPARE_DESCRIPTORS: LazyLock<AtomicU64> = LazyLock::new(|| AtomicU64::new(
 
 impl SpareDescriptor {
     fn take() -> Option<Self> {
-        let taken = SPARE_DESCRIPTORS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        let taken = SPARE_DESCRIPTORS.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
         taken.ok().map(|_| Self)
     }
 }

@@ -45,7 +45,7 @@ mod sums;
 use std::io;
 use std::sync::{Arc, Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 use self::sidecar::{Block, Sidecar, Slot};
 use self::sums::Sums;
@@ -253,7 +253,7 @@ impl Shared {
         self.data
             .read(first * BLOCK_BYTES, buffer)
             .map_err(ReadFailure::Medium)?;
-        for (block, bytes) in (first..).zip(buffer.chunks_exact_mut(BLOCK_LEN)) {
+        for (block, bytes) in (first..).zip(buffer.as_chunks_mut::<BLOCK_LEN>().0) {
             if block == 0 {
                 bytes.copy_from_slice(&*state.header.0);
             } else {
@@ -305,7 +305,7 @@ impl Shared {
         if !blocks.is_empty() {
             state.data_is_new = true;
             self.data.write(offset, blocks)?;
-            for (block, bytes) in (offset / BLOCK_BYTES..).zip(blocks.chunks_exact(BLOCK_LEN)) {
+            for (block, bytes) in (offset / BLOCK_BYTES..).zip(blocks.as_chunks::<BLOCK_LEN>().0) {
                 state.sums.set(block, bytes);
             }
         }
@@ -354,24 +354,24 @@ enum ReadFailure {
 }
 
 impl StorageBackend for VerifiedBackend {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.shared.read_state().len)
     }
 
     /// Fails with [`io::ErrorKind::InvalidData`] if a block does not match its sum. `out` must then
     /// not be used, and [`VerifiedBackend::failure`] says more. Blocks that match can still be
     /// read.
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let result = self.shared.read(&self.shared.read_state(), offset, out);
         let Err(failure) = result else {
             return Ok(());
         };
         out.fill(0);
         match failure {
-            ReadFailure::Beyond(reason) => Err(io::Error::new(io::ErrorKind::UnexpectedEof, reason)),
+            ReadFailure::Beyond(reason) => Err(io::Error::new(io::ErrorKind::UnexpectedEof, reason).into()),
             ReadFailure::Medium(error) => {
                 let state = &mut self.shared.write_state();
-                Err(self.shared.fail(state, "read the file", error))
+                Err(self.shared.fail(state, "read the file", error).into())
             }
             ReadFailure::Damage { block, reason } => {
                 let damage = StoreError::Damaged {
@@ -381,19 +381,19 @@ impl StorageBackend for VerifiedBackend {
                 };
                 let told = io::Error::new(io::ErrorKind::InvalidData, damage.to_string());
                 self.shared.write_state().failure.get_or_insert(damage);
-                Err(told)
+                Err(told.into())
             }
         }
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let mut state = self.shared.change()?;
         if !len.is_multiple_of(BLOCK_BYTES) {
             let reason = format!("{len} bytes are not a whole number of blocks");
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, reason));
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, reason).into());
         }
         if let Err(error) = self.shared.data.set_len(len) {
-            return Err(self.shared.fail(&mut state, "resize the file", error));
+            return Err(self.shared.fail(&mut state, "resize the file", error).into());
         }
         state.len = len;
         state.data_is_new = true;
@@ -401,17 +401,17 @@ impl StorageBackend for VerifiedBackend {
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let _one = self.shared.syncing.lock().expect("nobody panics who syncs");
         self.shared.sync().map_err(|(action, error)| {
             let state = &mut self.shared.write_state();
-            self.shared.fail(state, action, error)
+            self.shared.fail(state, action, error).into()
         })
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let mut state = self.shared.change()?;
         let written = self.shared.write(&mut state, offset, data);
-        written.map_err(|error| self.shared.fail(&mut state, "write the file", error))
+        written.map_err(|error| self.shared.fail(&mut state, "write the file", error).into())
     }
 }

@@ -28,7 +28,7 @@ impl Warmth {
         if lasted > CACHED_MAX + Duration::from_nanos(bytes as u64) {
             needed.store(FAST_READS, Ordering::Relaxed);
         } else {
-            let _ = needed.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |needed| needed.checked_sub(1));
+            let _ = needed.try_update(Ordering::Relaxed, Ordering::Relaxed, |needed| needed.checked_sub(1));
         }
     }
 }

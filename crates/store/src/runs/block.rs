@@ -47,8 +47,8 @@ impl Block {
         let rows = u32::from_le_bytes(*count) as usize;
         let rows_end = rest.len().checked_sub(rows.checked_mul(NUMBER_BYTES)?)?;
         let mut start = 0;
-        for end in rest[rows_end..].chunks_exact(NUMBER_BYTES) {
-            let end = u32::from_le_bytes(end.try_into().ok()?) as usize;
+        for end in rest[rows_end..].as_chunks::<NUMBER_BYTES>().0 {
+            let end = u32::from_le_bytes(*end) as usize;
             let row = bytes[..rows_end].get(start..end)?;
             let (length, row) = row.split_first_chunk::<LENGTH_BYTES>()?;
             let (name, content) = row.split_at_checked(usize::from(u16::from_le_bytes(*length)))?;

@@ -266,7 +266,8 @@ impl BlockCache {
     }
 
     pub(super) fn insert(&self, place: Place, block: Block) {
-        let evicted = self.blocks.insert_with_lifecycle(place, block);
+        let mut evicted = [None, None];
+        self.blocks.insert_with_lifecycle(place, block, &mut evicted);
         self.keep_memory(evicted.into_iter().flatten());
     }
 

@@ -10,7 +10,7 @@
 use std::io;
 use std::sync::Arc;
 
-use redb::{Builder, Database, ReadableDatabase, TableDefinition, WriteTransaction};
+use redb::{Builder, CompactionMode, Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 
 use super::super::StoreError;
 use super::super::disk::{Disk, VerifiedBackend};
@@ -287,7 +287,10 @@ impl Manifest {
             action: "compact the database",
         };
         match &mut self.database {
-            Some(database) => database.compact().map(drop).map_err(|error| place.compaction(error)),
+            Some(database) => database
+                .compact(CompactionMode::Balanced)
+                .map(drop)
+                .map_err(|error| place.compaction(error)),
             None => Ok(()),
         }
     }

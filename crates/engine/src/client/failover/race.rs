@@ -103,7 +103,7 @@ pub struct Race {
     stage: Stage,
     round: Round,
     /// The places that owe an answer, each with the time at which it was asked.
-    open: SmallVec<[(usize, Monotonic); 1]>,
+    open: SmallVec<(usize, Monotonic), 1>,
     /// How many of the router's hedges are its own.
     hedges: usize,
     /// The last [`Miss::Unknown`] of a transaction.

@@ -42,7 +42,7 @@ const NEAR: Duration = Duration::from_millis(1);
 pub(crate) const CLEARLY_NEARER: Duration = Duration::from_millis(5);
 
 /// Places in the order in which they are asked.
-pub(super) type Order = SmallVec<[usize; 5]>;
+pub(super) type Order = SmallVec<usize, 5>;
 
 /// Where the replicas of a handle are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

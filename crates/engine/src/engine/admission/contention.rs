@@ -161,7 +161,7 @@ impl Contention {
         }
         // The records of a partition wait for each other, whichever rows they write.
         let hash_of = |key: &Key| map.partition_of(key).unwrap_or_else(|| xxh3_64(key.as_bytes()));
-        let mut written = SmallVec::<[(u64, &Key); 8]>::from_iter(touched.writes.iter().map(|key| (hash_of(key), key)));
+        let mut written = SmallVec::<(u64, &Key), 8>::from_iter(touched.writes.iter().map(|key| (hash_of(key), key)));
         written.sort_unstable_by_key(|(hash, _)| *hash);
         written.dedup_by_key(|(hash, _)| *hash);
         self.calls.turn_to(self.window).count(is_across);

@@ -235,7 +235,7 @@ fn replay(
             .take()
             .unwrap_or_else(|| results.effects(executor, at, transaction, view));
         // The runner has to fetch first.
-        effects = Some(found).filter(|_| !view.is_abandoned());
+        effects = (!view.is_abandoned()).then_some(found);
         effects.as_ref()?.as_ref().ok().cloned()
     });
     // A runner that has flushed gives the result that it has kept, whatever its partners have lost

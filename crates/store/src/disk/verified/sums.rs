@@ -45,10 +45,7 @@ impl Sums {
     /// Reads the sums of a file of `blocks` blocks from their bytes. Blocks without a sum were
     /// never written. Sums without a block are ignored.
     pub(super) fn from_bytes(bytes: &[u8], blocks: u64) -> Self {
-        let sums = bytes.chunks_exact(size_of::<u64>()).map(|sum| {
-            let sum = sum.try_into().expect("chunks have the size asked for");
-            u64::from_le_bytes(sum)
-        });
+        let sums = bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes);
         let mut sums = Self {
             sums: sums.collect(),
             ..Self::default()

@@ -96,9 +96,10 @@ def libraries() -> dict[str, Path]:
 
 def compile_program(work: Path, source: str, *flags: str) -> float:
     (work / "shop.rs").write_text(source)
-    built = libraries()["redb"].parents[1]
+    # Cargo gives each crate and each build script a directory of its own.
+    outputs = libraries()["redb"].parents[3].glob("*/*/out")
     externs = [f"--extern={name}={libraries()[name]}" for name in ("plimsoll", "redb", "serde", "serde_json", "tokio")]
-    paths = [f"-Ldependency={built}/deps", *(f"-Lnative={path}" for path in built.glob("build/*/out"))]
+    paths = [f"-L{path}" for path in outputs]
     return timed("rustc", "shop.rs", "--edition=2024", "--cap-lints=allow", "-Copt-level=3", *externs, *paths, *flags, cwd=work)
 
 

@@ -56,8 +56,8 @@ pub struct FaultsConfig {
     pub clock_step: Vec<ClockStepConfig>,
     /// Changes of the members.
     pub change: Vec<ChangeConfig>,
-    /// Whether one node gets a fault that lasts to the end: a hung or full disk, a crash loop, or
-    /// links that fail. A swarm then leaves out the faults that need this node to be healthy.
+    /// Whether a minority gets faults that last to the end: a hung or full disk, a crash loop, or
+    /// links that fail. A swarm then leaves out the faults that need these nodes to be healthy.
     pub lasting: bool,
     /// Which stores are damaged again and again. The run does not end before they have healed.
     pub damage: Option<Damage>,

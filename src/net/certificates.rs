@@ -19,6 +19,10 @@ use super::name::{Caller, Name, Subject, address, hosts, is_host, limits};
 use super::tended::caller_of;
 use plimsoll_core::id::{ClusterId, NodeId};
 
+/// The algorithm of every key that an authority makes. A renewal must recognise it, so it does not
+/// follow rcgen's default.
+const KEY_ALGORITHM: &SignatureAlgorithm = &PKCS_ECDSA_P256_SHA256;
+
 /// The certificate authority of one cluster. Anyone with its key can pose as any node: keep the key
 /// off the nodes.
 ///
@@ -90,7 +94,7 @@ impl Authority {
     ///
     /// The machine has no entropy, or the time of expiry is outside the years 1970 to 9999.
     pub fn new(cluster: ClusterId, expires: Option<SystemTime>) -> Result<Self, IssueError> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(KEY_ALGORITHM)?;
         let mut parameters = Self::parameters(cluster)?;
         set_expiry(&mut parameters, expires)?;
         let certificate = parameters.self_signed(&key)?.pem();
@@ -197,7 +201,7 @@ impl Authority {
     ///
     /// Like those of [`Authority::node`].
     pub fn issue(&self, caller: &Caller, expires: Option<SystemTime>) -> Result<Issued, IssueError> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(KEY_ALGORITHM)?;
         let parameters = self.parameters_of(caller, &self.hosts, expires)?;
         Ok(Issued {
             certificate: parameters.signed_by(&key, &self.issuer)?.pem(),
@@ -278,7 +282,7 @@ fn new_serial() -> SerialNumber {
 struct KeptKey(Vec<u8>);
 
 impl KeptKey {
-    /// Returns `None` for a key of another kind than [`KeyPair::generate`] makes: ECDSA on P-256.
+    /// Returns `None` for a key that is not for [`KEY_ALGORITHM`].
     fn of(public_key_info: &[u8]) -> Option<Self> {
         /// The bytes of an uncompressed point, which is at the end of the structure.
         const POINT_BYTES: usize = 65;
@@ -294,7 +298,7 @@ impl PublicKeyData for KeptKey {
     }
 
     fn algorithm(&self) -> &'static SignatureAlgorithm {
-        &PKCS_ECDSA_P256_SHA256
+        KEY_ALGORITHM
     }
 }
 

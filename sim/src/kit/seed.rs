@@ -185,13 +185,14 @@ impl Kit {
         }
         let members = scenario.first_members().len();
         let random = Seed(seed).stream("kit.setup");
+        let tables = self.setup.iter().filter(|step| self.is_table(step)).cloned();
         let steps = match origin.map(|origin| &origin.data) {
             None => self.setup.clone(),
-            Some(Data::Rebuilt(_)) => Vec::new(),
-            Some(Data::Backup(rows)) => {
-                let tables = self.setup.iter().filter(|step| self.is_table(step)).cloned();
-                tables.chain(restore(rows)).collect()
-            }
+            // The rebuild may predate a declaration. Nodes with builds make up for that in their
+            // upkeep, and an embedded database declares its tables whenever it opens.
+            Some(Data::Rebuilt(_)) if self.has_builds() => Vec::new(),
+            Some(Data::Rebuilt(_)) => tables.collect(),
+            Some(Data::Backup(rows)) => tables.chain(restore(rows)).collect(),
         };
         let mut setup = Vec::from_iter(steps.into_iter().map(|drawn| drawn.with_terms(&registries[0])));
         // A switch declares the tables.

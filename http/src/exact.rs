@@ -1,7 +1,6 @@
 //! JSON without rounded integers. Parsers keep 64 bits at best, so wider ones are digits in a string.
 
 use std::any::type_name;
-use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io::{Result, Write};
 use std::str::FromStr;
@@ -55,18 +54,7 @@ pub(crate) fn parse(text: &str) -> serde_json::Result<Json> {
     if !text.contains("$serde_json::private::") {
         return serde_json::from_str(text);
     }
-    let part = |raw: &RawValue| parse(raw.get());
-    match text.as_bytes()[0] {
-        b'{' => {
-            let fields: BTreeMap<String, &RawValue> = serde_json::from_str(text)?;
-            fields.into_iter().map(|(name, raw)| Ok((name, part(raw)?))).collect()
-        }
-        b'[' => serde_json::from_str::<Vec<&RawValue>>(text)?
-            .into_iter()
-            .map(part)
-            .collect(),
-        _ => serde_json::from_str(text),
-    }
+    serde_json::to_value(serde_json::from_str::<Datum>(text)?)
 }
 
 /// Reads an integer of 128 bits, with or without quotes.

@@ -14,7 +14,7 @@ import sys
 from pathlib import Path
 
 ALLOCATORS = "malloc|calloc|realloc|posix_memalign"
-MERGERS = r"[\w:]*::merge_if_there_is_room"
+MERGERS = r".*::merge_if_there_is_room"
 PROCESSES = {"embedded": ["embedded"], "cluster": ["client", "node1", "node2", "node3"]}
 # Runs repeat within 1 %.
 RISE_PERCENT = 3

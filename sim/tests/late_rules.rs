@@ -5,7 +5,7 @@
 use plimsoll::prelude::*;
 use plimsoll_sim::Kit;
 use plimsoll_sim::internal::run_once;
-use plimsoll_sim::scenario::ClientKind;
+use plimsoll_sim::scenario::{ClientKind, Scenario};
 use serde::{Deserialize, Serialize};
 
 use crate::{chosen_seeds, show_chosen_logs};
@@ -74,6 +74,22 @@ fn a_deploy_places_its_new_tables_under_load() {
     assert!(passed.faults.contains_key("new-map"), "{passed:?}");
 }
 
+/// Nodes 4 and 5 hold no group, so they must ask another node which build is active.
+#[test]
+fn a_front_without_groups_runs_queries_only_in_the_active_build() {
+    let first = || Kit::new().registered(VISITS).workload(|random| visit(random.below(5)));
+    let kit = first().deploying(with_reviews(first())).nodes(5).groups(2);
+    let kit = kit.seconds(8).scenario(|scenario| {
+        scenario.world.groups.as_mut().unwrap().members = vec![vec![1, 2, 3]; 2];
+        (scenario.world.client, scenario.workload.retry_wait_ms) = (ClientKind::Library, 100.0);
+        scenario.world.profile.active_tick_ms = Some(15.0);
+        scenario.features.live_queries = true;
+    });
+    for seed in 1..=3 {
+        assert!(run_once(&kit, seed).unwrap().faults.contains_key("live-result"));
+    }
+}
+
 /// Six nodes in zones, whose clients' keys count up, so that a rule races with their first writes.
 const COUNTING: &str = "swarm.world='given' world.groups.fronts=[] world.groups.members=[[1,3,5],[2,4,6],[1,4,5]] \
                         faults.change=[{at_s=1,node=3,joins=2,leaves=1}]";
@@ -87,8 +103,34 @@ fn rules_are_added_beside_writes_and_faults() {
     assert!(runs.iter().any(|(_, (_, placed))| *placed > 0), "{runs:?}");
 }
 
-/// In this seed a node stops receiving just after it has closed a range.
+/// Node 6 closes a range just before 5.4 s. No other rule can be added until that is reopened, and
+/// its own may yet be added when the load and the faults have ended.
 #[test]
 fn a_range_is_reopened_soon_if_the_node_that_has_closed_it_goes_deaf() {
-    assert!(swarm(11_785, "").0);
+    let cuts = [1, 2, 3, 4, 5].map(|from| format!("{{ from = {from}, to = 6, from_s = 5.4, until_s = 20 }}"));
+    let text = format!(
+        "[world]
+        regions = ['us-east-1', 'us-west-2', 'eu-west-1']
+        nodes_per_region = 2
+        delays = 'aws'
+        load_s = 14
+        client = 'library'
+        profile.active_tick_ms = 20
+        groups = {{ count = 2, members = [[1, 3, 5], [2, 4, 6]] }}
+        [workload]
+        kind = 'queue'
+        clients_per_region = 2
+        [features]
+        late_rules = true
+        [faults]
+        # Only a cluster whose members can change has zones.
+        change = [{{ at_s = 14, node = 3, joins = 2, leaves = 1 }}]
+        cut = [{}]",
+        cuts.join(", ")
+    );
+    let report = crate::simulate(&Scenario::parse("deaf.toml", &text, &[]).unwrap(), 1).report;
+    assert!(
+        report.violations.is_empty() && report.faults["late-rule"] > 1,
+        "{report:#?}"
+    );
 }

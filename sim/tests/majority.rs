@@ -146,14 +146,20 @@ fn sweep(seeds: impl IntoIterator<Item = u64>) -> BTreeMap<String, u64> {
 /// `SEEDS=majority:1..99` runs other seeds, and `LOG=info` shows the nodes' logs.
 #[test]
 fn a_majority_goes_on_however_it_is_deployed() {
-    for (_, seeds) in chosen_seeds("majority:6..8,majority:42..44") {
+    for (_, seeds) in chosen_seeds("majority:6..9,majority:42..44") {
         assert!(sweep(seeds).contains_key("switch"));
     }
 }
 
 #[test]
 fn another_build_takes_over_from_a_sick_evaluator() {
-    assert!(sweep([4]).keys().any(|kind| kind.starts_with("lasting-")));
+    let counts = sweep([35]);
+    assert!(counts.contains_key("lasting-full-disk") && counts.contains_key("switch"));
+}
+
+#[test]
+fn a_poison_call_is_skipped_without_an_operator() {
+    assert!(sweep([89]).contains_key("call-skipped"));
 }
 
 #[test]

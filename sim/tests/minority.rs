@@ -40,9 +40,9 @@ fn links_of_node_1(fault: &str) -> String {
 }
 
 /// Requires that at most one in twenty calls after the tenth second fails or takes over a second.
-fn assert_quick(scenario: &Scenario) {
+fn assert_quick(scenario: &Scenario, seeds: u64) {
     let (mut calls, mut slow) = (0, 0);
-    for seed in 1..=2 {
+    for seed in 1..=seeds {
         let finished = crate::simulate(scenario, seed);
         assert_eq!(finished.report.judgement(), Judgement::Pass);
         let mut invoked_us = BTreeMap::new();
@@ -63,12 +63,12 @@ fn a_node_in_a_crash_loop_does_not_readmit_one_with_slow_links() {
     let crash = |at_s| format!("{{ place = 4, at_s = {at_s}, restart_after_s = 0.6 }}");
     let crashes = Vec::from_iter((4..34).step_by(2).map(crash)).join(", ");
     let faults = format!("{}\ncrash = [{crashes}]", links_of_node_1("delay_ms = 900"));
-    assert_quick(&scenario("", &[1, 4], &faults));
+    assert_quick(&scenario("", &[1, 4], &faults), 2);
 }
 
 #[test]
 fn a_front_with_lossy_links_stays_out_of_all_groups() {
-    assert_quick(&scenario("groups.count = 3", &[1], &links_of_node_1("loss = 0.7")));
+    assert_quick(&scenario("groups.count = 3", &[1], &links_of_node_1("loss = 0.7")), 4);
 }
 
 #[test]

@@ -10,7 +10,8 @@ use super::*;
 use crate::client;
 use crate::executor::ChangesQuery;
 use crate::replica::{DiskState, MemoryState, ReplicaLog, ReplicaState, StateOptions};
-use plimsoll_core::id::{ClusterId, Epoch, NodeId, StorageId, TransactionId};
+use plimsoll_core::groups::{GroupMap, Layout};
+use plimsoll_core::id::{ClusterId, Epoch, GroupId, NodeId, StorageId, TransactionId};
 use plimsoll_core::key::{Key, KeyRange};
 use plimsoll_core::limits::QUERY_PARTS_MAX;
 use plimsoll_core::record::Submitted;
@@ -18,9 +19,10 @@ use plimsoll_core::thunk::{Delete, Get, Put, Registry};
 use plimsoll_core::time::{Hlc, Monotonic, Now, Timestamp, WallTime};
 use plimsoll_core::transaction::{ThunkId, Transaction};
 use plimsoll_protocol::config::{Membership, NodeConfig, Profile, Start};
+use plimsoll_protocol::host::News;
 use plimsoll_protocol::{LogEntry, Query, ReadMode, Refusal, Reply, SyncMark};
-use plimsoll_store::MemoryLog;
 use plimsoll_store::disk::SimulatedDisk;
+use plimsoll_store::{MemoryLog, StoreError};
 
 const START_MS: u64 = 1_800_000_000_000;
 
@@ -481,6 +483,37 @@ fn a_part_that_fails_halts_the_replica_and_says_why() {
     let mut replica = Replica::in_memory(Policy::default());
     replica.step([Input::Failed("the log cannot be written".to_owned())]);
     assert_eq!(replica.halted.as_deref(), Some("the log cannot be written"));
+}
+
+/// The host passes on no further question of a member until the last one is answered.
+#[test]
+fn a_replica_that_meets_damage_answers_another_group_with_nothing() {
+    let (own, asker) = (NodeId::new(1), (NodeId::new(2), GroupId::new(2)));
+    let members = |group: GroupId| vec![NodeId::new(group.number().max(1))];
+    let layout = Arc::new(Layout::new(GroupMap::new(2, []).unwrap(), members).unwrap());
+    let open = |lost| {
+        let settings = (Arc::new(Registry::with_builtins()), StateOptions::default());
+        DiskState::open_healing(Arc::new(SimulatedDisk::new(1)), settings, &Arc::default(), lost).unwrap()
+    };
+    let damage = StoreError::Damaged {
+        file: "versions".to_owned(),
+        place: "the manifest".to_owned(),
+        reason: "a wrong checksum".to_owned(),
+    };
+    let record = Timestamp::last_at(Hlc::from_unix_millis(START_MS));
+    let states = [(GroupId::FIRST, open(Some((record.hlc, damage))))];
+    let worker = Worker::new(own, open(None), Policy::default());
+    worker.pipeline().damage.stores.get_or_init(Default::default);
+    let mut worker = worker.with_groups(&layout, states.into()).unwrap();
+
+    let tasks = vec![(GroupId::FIRST, Task::Answer(asker, vec![record]))];
+    let (behind, mut done) = (SyncMark(0), Vec::<Done<u32>>::new());
+    worker.run(Work::Tasks { tasks, behind }, &mut done).unwrap();
+    let is_empty_answer =
+        |(_, news): &(_, News)| matches!(news, News::Answered(to, given) if *to == asker && given.is_empty());
+    let has_answer =
+        |done: &Done<u32>| matches!(done, Done::Report(Report::News { news, .. }) if news.iter().any(is_empty_answer));
+    assert!(done.iter().any(has_answer), "{done:?}");
 }
 
 fn config(id: NodeId) -> NodeConfig {

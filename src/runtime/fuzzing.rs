@@ -2,12 +2,14 @@
 //!
 //! This module exists only with the feature `fuzzing`, and is not part of the public interface.
 
+use std::future::pending;
+
 use super::remote::allowed::{check, check_transaction};
-use super::remote::codec::decode_request;
+use super::remote::codec::{decode_request, encode_response};
 use super::remote::directory::{self, Directory};
 use super::remote::legacy;
 use super::remote::status::{Part, StatusQuery};
-use super::remote::wire::{CallRequest, Purpose, Request, Response, admit, decode, encode};
+use super::remote::wire::{CallRequest, Purpose, QuorumAttempt, Request, Response, admit, decode, encode};
 use crate::net::{Address, Caller, Protocol};
 use plimsoll_core::encoding::{Decode, Encode};
 use plimsoll_core::id::{GenesisId, NodeId, TransactionId};
@@ -16,8 +18,10 @@ use plimsoll_core::query::Scan;
 use plimsoll_core::record::Submitted;
 use plimsoll_core::role::{Client, Scope};
 use plimsoll_core::thunk::Registry;
+use plimsoll_core::thunk::query::{Basis, Queried};
 use plimsoll_core::time::Hlc;
-use plimsoll_core::transaction::{ThunkId, Transaction};
+use plimsoll_core::transaction::{Footprint, ThunkId, Transaction};
+use plimsoll_engine::engine::{Callee, DryRunResult};
 use plimsoll_protocol::{Change, Query, ReadMode, Refusal, Reply};
 
 /// Takes any bytes as a client's request, as a node does: decodes them in each protocol version,
@@ -66,7 +70,11 @@ fn take_request(request: Request, registry: &Registry) -> Option<Transaction> {
 /// The answer differs after it was encoded and decoded again.
 pub fn response(bytes: &[u8]) {
     decode(bytes).into_iter().for_each(take_response);
-    legacy::decode_response(bytes).into_iter().for_each(take_response);
+    for callee in [Callee::Thunk, Callee::Query] {
+        legacy::decode_response(bytes, callee)
+            .into_iter()
+            .for_each(take_response);
+    }
 }
 
 fn take_response(response: Response) {
@@ -87,8 +95,8 @@ pub fn directory(bytes: &[u8]) -> bool {
     is_one
 }
 
-/// Requests for the fuzzer to begin with: some of each kind. `transactions` are the thunks and
-/// arguments of the transactions among them.
+/// Requests for the fuzzer to begin with: some of each kind, in each protocol version.
+/// `transactions` are the thunks and arguments of the transactions among them.
 pub fn requests(transactions: impl IntoIterator<Item = (ThunkId, Value)>) -> Vec<Vec<u8>> {
     let id = TransactionId::from_parts(1 << 40, [7; 10]);
     let range = KeyRange::prefix("a".into());
@@ -114,18 +122,44 @@ pub fn requests(transactions: impl IntoIterator<Item = (ThunkId, Value)>) -> Vec
         Request::Directory(known()),
         Request::Genesis,
     ];
-    let submitted = transactions.into_iter().map(|(thunk, arguments)| {
-        let purpose = Purpose::Submit { partition: None };
-        Request::Call(CallRequest::new(id, Submitted::bare(thunk, arguments), purpose))
+    let purposes = [
+        Purpose::Submit { partition: None },
+        Purpose::DryRun {
+            callee: Callee::Thunk,
+            mode: ReadMode::Strict,
+            quorum: Some(QuorumAttempt { omits_entries: true }),
+        },
+    ];
+    let calls = transactions.into_iter().flat_map(|(thunk, arguments)| {
+        let call = Submitted::bare(thunk, arguments);
+        purposes.map(|purpose| Request::Call(CallRequest::new(id, call.clone(), purpose)))
     });
-    let requests = fixed.into_iter().chain(submitted);
-    requests.map(|request| encode(&request)).collect()
+    let mut encoded = Vec::new();
+    for request in fixed.into_iter().chain(calls) {
+        encoded.push(encode(&request));
+        drop(legacy::exchange(request, |bytes| {
+            encoded.push(bytes);
+            pending()
+        }));
+    }
+    encoded
 }
 
-/// Answers for the fuzzer to begin with.
+/// Answers for the fuzzer to begin with, in each protocol version.
 pub fn responses() -> Vec<Vec<u8>> {
     let node = NodeId::new(1);
+    let at = Hlc::from_bits(1 << 40);
+    let queried = Queried {
+        result: Ok("b".into()),
+        basis: Basis {
+            at,
+            read: Footprint::new(),
+            until: at.next(),
+            build: None,
+        },
+    };
     let responses = [
+        Response::Tried(Ok((at, Some(DryRunResult::Query(queried))))),
         Response::Reply(Reply::Refused(Refusal::StorageFull { node })),
         Response::Reply(Reply::Refused(Refusal::ClockExhausted)),
         Response::Directory(known()),
@@ -136,7 +170,10 @@ pub fn responses() -> Vec<Vec<u8>> {
         Response::Genesis(GenesisId::new(9), vec![node]),
         Response::Silent(vec![node]),
     ];
-    responses.iter().map(encode).collect()
+    let in_each_version = |response: Response| {
+        [Protocol::Current, Protocol::Earlier].map(|protocol| encode_response(protocol, response.clone()))
+    };
+    responses.into_iter().flat_map(in_each_version).collect()
 }
 
 fn known() -> Directory {

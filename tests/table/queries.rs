@@ -259,3 +259,29 @@ async fn a_query_stays_within_the_scope_of_its_caller() {
         Err(QueryError::NotRegistered(_))
     ));
 }
+
+/// Has the id of a query, and writes what 0.5.0 sends as the basis of a query's result.
+#[thunk(name = "lookalike", version = 0)]
+fn lookalike(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
+    tx.put(&Key::default(), Value::new([9, 0]))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_thunk_of_version_0_that_writes_the_empty_key_is_no_query() {
+    let registry = || {
+        let mut registry = Registry::with_builtins();
+        registry.register::<Lookalike>().unwrap();
+        registry
+    };
+    let cluster = crate::loopback::Cluster::new("query-lookalike", 1);
+    let node = cluster.node(1, cluster.credentials(Some(1))).registry(registry());
+    let node = node.deadline(crate::loopback::PATIENCE).open().await.unwrap();
+    let remote = Plimsoll::remote(cluster.credentials(None)).node(1, cluster.address(1));
+    let remote = remote.registry(registry()).deadline(crate::loopback::PATIENCE);
+    for db in [&node, &remote.open().await.unwrap()] {
+        let run = db.dry_run(&lookalike()).await.unwrap();
+        assert_eq!(run.writes, [(Key::default(), Some(Value::new([9, 0])))].into());
+        let answer = db.query_encoded(STRICT, "lookalike", Value::default()).await;
+        assert!(matches!(answer, Err(QueryError::NotRegistered(_))), "{answer:?}");
+    }
+}

@@ -440,11 +440,6 @@ pub const JOBS_IN_ROUND_MAX: usize = 512;
 /// Bytes of scheduled transactions at which a node stops adding to those that it submits at a time.
 pub const JOBS_IN_ROUND_BYTES_MAX: usize = 1 << 20;
 
-/// How many requests that come together share a task, at either end of a connection. Their answers
-/// mostly come together too, and wake it once. Further ones may run on other processors.
-#[doc(hidden)]
-pub const REQUESTS_IN_TASK: usize = 64;
-
 /// How deep, and through how many parts, OpenAPI and generated clients follow one argument, output
 /// or row. Beyond: the rest of the type is unknown.
 pub(crate) const DESCRIBED_DEPTH_MAX: usize = 64;

@@ -305,6 +305,13 @@ pub enum Refusal {
         /// The index or the table.
         index: String,
     },
+    /// The arguments were sent by position, and the node's build has another type for them. Handles
+    /// send them again at once, by name.
+    #[error("{node} runs a build with other argument types, and needs the arguments by name; retry")]
+    OtherSignature {
+        /// The node.
+        node: NodeId,
+    },
 }
 
 fn suspected(thunks: &[ThunkId]) -> String {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use plimsoll::query::ReadMode;
 use plimsoll_core::transaction::Transaction;
-use plimsoll_engine::engine::{Call, Relayed, Ticket};
+use plimsoll_engine::engine::{Call, Callee, Relayed, Ticket};
 
 use super::caller::Caller;
 use super::event::Event;
@@ -37,7 +37,7 @@ pub(super) struct Pending {
 /// What is sent of a call.
 pub(super) enum Request {
     Submit(Transaction),
-    DryRun(ReadMode, Transaction),
+    DryRun(ReadMode, Callee, Transaction),
 }
 
 impl Request {
@@ -47,7 +47,12 @@ impl Request {
             Call::Submit {
                 transaction, ticket, ..
             } => (Self::Submit(transaction), Some(ticket)),
-            Call::DryRun { mode, transaction, .. } => (Self::DryRun(mode, transaction), None),
+            Call::DryRun {
+                callee,
+                mode,
+                transaction,
+                ..
+            } => (Self::DryRun(mode, callee, transaction), None),
             other => unreachable!("{other:?} runs no thunk, so any node can answer it"),
         }
     }

@@ -17,7 +17,7 @@ use plimsoll_core::thunk::build::Build;
 use plimsoll_core::thunk::query::{Queried, query_arguments, query_call, query_id};
 use plimsoll_engine::client::interest::{Interest, Sieve};
 use plimsoll_engine::client::live::{Due, Subscriptions};
-use plimsoll_engine::engine::{Answer, Call};
+use plimsoll_engine::engine::{Answer, Call, Callee};
 use plimsoll_engine::executor::SnapshotError;
 use plimsoll_workload::random::Stream;
 use serde::{Deserialize, Serialize};
@@ -228,6 +228,7 @@ impl Subscriber {
                     query_call(query_id(Neighbours::NAME), arguments),
                 );
                 let call = Call::DryRun {
+                    callee: Callee::Query,
                     mode,
                     transaction,
                     client: None,
@@ -250,8 +251,8 @@ impl Subscriber {
 
     fn on_answer(&mut self, site: &mut Site<'_>, asked: Asked, answer: Option<Answer>) {
         match (asked, answer) {
-            (Asked::Run(id), Some(Answer::Tried(Ok((at, Some(run))), _))) => {
-                self.on_run(site, id, run.queried(at).expect("it is a query"))
+            (Asked::Run(id), Some(Answer::Tried(Ok((_, Some(run))), _))) => {
+                self.on_run(site, id, run.into_query().expect("it is a query"))
             }
             (Asked::Run(_), _) => {}
             (Asked::Poll(sieve, _), Some(Answer::Changes(Ok(mut found), _))) => {

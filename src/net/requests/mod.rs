@@ -23,6 +23,10 @@ pub(super) use server::serve;
 use bytes::{Buf, Bytes, BytesMut};
 use quinn::{ReadError, RecvStream};
 
+/// How many requests that come together share a task, at either end of a connection. Their answers
+/// mostly come together too, and wake it once. Further ones may run on other processors.
+pub(crate) const REQUESTS_IN_TASK: usize = 64;
+
 /// The bytes of the header of each request and answer.
 const HEADER_BYTES: usize = 13;
 

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::outbox::Outbox;
-use super::{Kind, Malformed, Parcel, read_more};
+use super::{Kind, Malformed, Parcel, REQUESTS_IN_TASK, read_more};
 use crate::net::close::Close;
 use crate::net::endpoint::Shared;
 use crate::net::legacy::Protocol;
@@ -20,7 +20,6 @@ use crate::net::name::Caller;
 use crate::net::places::Work;
 use crate::net::refused::Cause;
 use crate::net::service::{Batch, Handler, Service};
-use plimsoll_core::limits::REQUESTS_IN_TASK;
 
 /// Closes the outbox when serving ends, also if it is dropped where it waits.
 struct Closing(Arc<Outbox>);

@@ -16,7 +16,7 @@ use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::{Abort, Outcome, ThunkId, Transaction};
 use plimsoll_engine::client;
 use plimsoll_engine::client::failover::Kind;
-use plimsoll_engine::engine::{Answer, Call, Tried};
+use plimsoll_engine::engine::{Answer, Call, Callee, DryRunResult, Tried};
 use plimsoll_protocol::ReadMode;
 
 /// What a transaction would have done at a snapshot. None of it was done.
@@ -76,7 +76,8 @@ impl Plimsoll {
         arguments: &Value,
     ) -> Result<DryRun<Value>, DryRunError> {
         let transaction = client::admit_dry_run(&self.registry(), self.next_id(), thunk, arguments)?;
-        let (at, run) = self.try_out(mode, &transaction, None).await?;
+        let (at, run) = self.try_out(mode, Callee::Thunk, &transaction, None).await?;
+        let run = run.and_then(DryRunResult::into_thunk);
         let run = run.ok_or_else(|| DryRunError::NotRegistered(thunk.clone()))?;
         Ok(DryRun {
             at,
@@ -90,11 +91,12 @@ impl Plimsoll {
     }
 
     /// Returns the snapshot and the result of a transaction over it; no result if the replica does
-    /// not have the thunk.
+    /// not have the function.
     #[inline(never)]
     pub(super) fn try_out<'a>(
         &'a self,
         mode: ReadMode,
+        callee: Callee,
         transaction: &'a Transaction,
         testifying: Option<&'a Testifying>,
     ) -> Compiled<'a, Result<(Hlc, Tried), ReadError>> {
@@ -103,6 +105,7 @@ impl Plimsoll {
             let client = self.client.as_ref().and_then(|caller| caller.client());
             let client = client.cloned().map(Arc::new);
             let call = |_: &Calls| Call::DryRun {
+                callee,
                 mode,
                 transaction: transaction.clone(),
                 client: client.clone(),

@@ -19,7 +19,7 @@ use plimsoll_core::key::Value;
 use plimsoll_core::thunk::QueryFn;
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::{Abort, Transaction};
-use plimsoll_engine::engine::LocalReader;
+use plimsoll_engine::engine::{Callee, DryRunResult, LocalReader};
 use plimsoll_protocol::{ReadMode, Refusal};
 
 /// The pause before a query runs again whose index is being built.
@@ -168,8 +168,8 @@ impl Plimsoll {
             ReadMode::Strict => mode,
             mode => self.local_mode(mode).await?,
         };
-        let (at, run) = self.try_out(mode, call, testifying.as_ref()).await?;
-        let found = run.and_then(|run| run.queried(at));
+        let (_, run) = self.try_out(mode, Callee::Query, call, testifying.as_ref()).await?;
+        let found = run.and_then(DryRunResult::into_query);
         let (at, until) = found
             .as_ref()
             .map(|run| (run.basis.at, run.basis.until))

@@ -179,7 +179,7 @@ pub(crate) fn check_confined(caller: &Caller, settlement: &Settlement) -> Result
 /// that is limited afterwards has had it run without that.
 pub(crate) fn check_found(caller: &Caller, tried: &Tried) -> Result<(), Refusal> {
     let Some(run) = tried else { return Ok(()) };
-    let Footprint { reads, ranges, writes } = &run.found;
+    let Footprint { reads, ranges, writes } = run.found();
     let reads = reads.iter().filter(|key| !may_read(caller, key));
     // Any of these keys may be made of stored data that the caller must not see.
     let unnamed = |_| out_of_scope(caller, "all keys that the function reads".to_owned());

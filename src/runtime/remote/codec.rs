@@ -3,8 +3,9 @@
 use futures_util::future::Either;
 
 use super::legacy;
-use super::wire::{ExchangeError, Request, Response, decode, encode};
+use super::wire::{CallRequest, ExchangeError, Request, Response, decode, encode};
 use crate::net::{Caller, ClientConnection, Protocol};
+use plimsoll_core::thunk::Registry;
 
 /// Decodes a request at a node. The error says in words why the bytes are none.
 #[inline]
@@ -12,6 +13,14 @@ pub(crate) fn decode_request(protocol: Protocol, caller: &Caller, bytes: &[u8]) 
     match protocol {
         Protocol::Current => decode(bytes),
         Protocol::Earlier => legacy::decode_request(caller, bytes),
+    }
+}
+
+/// Adds to a decoded call what its protocol version leaves to the node's registry.
+#[inline]
+pub(crate) fn complete_call(protocol: Protocol, call: &mut CallRequest, registry: &Registry) {
+    if protocol == Protocol::Earlier {
+        legacy::identify_callee(call, registry);
     }
 }
 

@@ -22,10 +22,11 @@ use super::directory::Directory;
 use super::status::Part;
 use super::typing::Typing;
 use super::wire::{ExchangeError, Found, QuorumAttempt, Request, Response, decode};
+use crate::net::requests::REQUESTS_IN_TASK;
 use crate::net::{Address, ClientConnection, ConnectError, Endpoint, Protocol, RequestError};
 use plimsoll_core::codec::encode_plain;
 use plimsoll_core::id::NodeId;
-use plimsoll_core::limits::{FRAME_BYTES_MAX, REQUESTS_IN_TASK};
+use plimsoll_core::limits::FRAME_BYTES_MAX;
 use plimsoll_engine::engine::{Answer, Call, HeldBytes, ReplicaStatus, Ticket};
 use plimsoll_protocol::{Refusal, Reply};
 
@@ -501,9 +502,7 @@ impl Remote {
             Ok(Response::Traced(trace)) => Some(Answer::Traced(trace)),
             Ok(Response::OtherSignature) => {
                 self.typing.on_other_signature();
-                // With this refusal a handle asks again at once, and holds nothing against the
-                // node.
-                refused(Refusal::ClockExhausted)
+                refused(Refusal::OtherSignature { node: self.node })
             }
             Ok(Response::Stopped) => refused(self.stopped()),
             Ok(Response::Malformed(reason)) => refused(self.takes_none(reason)),

@@ -22,7 +22,7 @@ use plimsoll_core::thunk::{Registry, Resolve};
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::{ThunkId, Transaction};
 use plimsoll_engine::client;
-use plimsoll_engine::engine::{Answer, Call, HeldBytes, Page, Ticket, Tried};
+use plimsoll_engine::engine::{Answer, Call, Callee, HeldBytes, Page, Ticket, Tried};
 use plimsoll_engine::executor::{Changes, ChangesQuery, JournalCursor, JournalPage, SnapshotError, Status};
 use plimsoll_protocol::{Change, Query, ReadMode, Reply, Trace};
 
@@ -95,6 +95,7 @@ pub(crate) enum Purpose {
     },
     /// Evaluates the call on a snapshot, and discards its writes.
     DryRun {
+        callee: Callee,
         mode: ReadMode,
         quorum: Option<QuorumAttempt>,
     },
@@ -198,8 +199,18 @@ impl Request {
                 let call = CallRequest::of(transaction, Purpose::Submit { partition });
                 return Some((Self::Call(call), Some(ticket)));
             }
-            Call::DryRun { mode, transaction, .. } => {
-                Self::Call(CallRequest::of(transaction, Purpose::DryRun { mode, quorum: None }))
+            Call::DryRun {
+                callee,
+                mode,
+                transaction,
+                ..
+            } => {
+                let purpose = Purpose::DryRun {
+                    callee,
+                    mode,
+                    quorum: None,
+                };
+                Self::Call(CallRequest::of(transaction, purpose))
             }
             Call::Read { mode, query } => Self::Read {
                 mode,
@@ -227,7 +238,7 @@ impl Request {
         match self {
             Self::Read { mode, quorum, .. }
             | Self::Call(CallRequest {
-                purpose: Purpose::DryRun { mode, quorum },
+                purpose: Purpose::DryRun { mode, quorum, .. },
                 ..
             }) => Some((mode, quorum)),
             _ => None,

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use plimsoll_core::groups::steering::late_rules;
 use plimsoll_core::record::Submitted;
 use plimsoll_core::thunk::build::Active;
-use plimsoll_core::thunk::query::{query_call, query_id};
+use plimsoll_core::thunk::query::query_call;
 use plimsoll_engine::client::interest::{Interest, Poll};
 use plimsoll_engine::engine::restores::{Marking, marking, may_restore};
 use tokio::sync::{Semaphore, oneshot};
@@ -28,7 +28,7 @@ use crate::runtime::mail::inbox::Event;
 use crate::runtime::remote::allowed::{
     ADMINISTRATION, check, check_confined, check_found, check_restore, check_transaction, confined, may_read,
 };
-use crate::runtime::remote::codec::{decode_request, encode_response};
+use crate::runtime::remote::codec::{complete_call, decode_request, encode_response};
 use crate::runtime::remote::status::{NodeStatus, StatusQuery, StatusSource};
 use crate::runtime::remote::wire::{Answered, ArgumentForm, CallOrigin, CallRequest, Purpose, RelayedClient};
 use crate::runtime::remote::wire::{Request, Response, Written, admit, unknown_query};
@@ -37,7 +37,7 @@ use plimsoll_core::role::{self, Scope};
 use plimsoll_core::thunk::Registry;
 use plimsoll_core::time::Now;
 use plimsoll_core::transaction::Transaction;
-use plimsoll_engine::engine::{Answer, Call, Intent, NotLetIn, Ticket};
+use plimsoll_engine::engine::{Answer, Call, Callee, Intent, NotLetIn, Ticket};
 use plimsoll_engine::executor::Changes;
 use plimsoll_engine::replica::Genesis;
 use plimsoll_protocol::message::Message;
@@ -264,6 +264,7 @@ impl Session {
     }
 
     fn take_call(self: &Arc<Self>, arrival: &Arrival, mut call: CallRequest, duty: Duty) -> Option<Later> {
+        complete_call(self.protocol, &mut call, &arrival.registry);
         if let Err(response) = self.translate(arrival, &mut call) {
             self.respond(duty, *response);
             return None;
@@ -277,7 +278,9 @@ impl Session {
         let sent = (call.id, call.submitted);
         match call.purpose {
             Purpose::Submit { partition } => session.enter(arrival, sent, partition, duty),
-            Purpose::DryRun { mode, .. } => Some(Box::pin(Arc::clone(session).dry_run(mode, sent, duty))),
+            Purpose::DryRun { callee, mode, .. } => {
+                Some(Box::pin(Arc::clone(session).dry_run(mode, callee, sent, duty)))
+            }
         }
     }
 
@@ -427,19 +430,16 @@ impl Session {
         check_transaction(&self.caller, &transaction).map(|()| transaction)
     }
 
-    /// The same for a dry run, which may call a query function.
-    fn admit_dry_run(&self, registry: &Registry, (id, call): Sent) -> Result<Transaction, Refusal> {
-        if registry.is_query(&call.thunk) {
-            let query = query_call(call.thunk, call.arguments);
-            check_transaction(&self.caller, &query).map(|()| query)
-        } else if call.is_bare() && call.thunk == query_id(&call.thunk.name) && !registry.contains(&call.thunk) {
-            Err(Refusal::NotAdmitted {
+    /// The same for the call of a query function.
+    fn admit_query(&self, registry: &Registry, (_, call): Sent) -> Result<Transaction, Refusal> {
+        if !registry.is_query(&call.thunk) {
+            return Err(Refusal::NotAdmitted {
                 node: self.calls.node,
                 reason: unknown_query(&call.thunk),
-            })
-        } else {
-            self.admit(registry, (id, call))
+            });
         }
+        let query = query_call(call.thunk, call.arguments);
+        check_transaction(&self.caller, &query).map(|()| query)
     }
 
     /// Answers a poll for live queries. It takes the place of the one before.
@@ -494,16 +494,23 @@ impl Session {
         self.send_answer(answered, duty).await;
     }
 
-    async fn dry_run(self: Arc<Self>, mode: ReadMode, sent: Sent, duty: Duty) {
+    async fn dry_run(self: Arc<Self>, mode: ReadMode, callee: Callee, sent: Sent, duty: Duty) {
         let session = Arc::clone(&self);
         let bytes = sent.1.bytes();
-        let admit = move || session.admit_dry_run(&session.served.code.current(), sent);
+        let admit = move || {
+            let registry = session.served.code.current();
+            match callee {
+                Callee::Thunk => session.admit(&registry, sent),
+                Callee::Query => session.admit_query(&registry, sent),
+            }
+        };
         let transaction = match by_size(bytes, admit).await {
             Ok(transaction) => transaction,
             Err(refusal) => return self.respond(duty, self.refused(refusal)),
         };
         let client = self.caller.client().cloned().map(Arc::new);
         let tried = answered(self.calls.send(Call::DryRun {
+            callee,
             mode,
             transaction,
             client,

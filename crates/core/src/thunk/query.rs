@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::Access;
 use super::build::Build;
-use super::cost::{Effects, Metered};
+use super::cost::Metered;
 use super::invocation::Invocation;
 use super::live::Live;
 use super::manifest::Program;
@@ -17,12 +17,13 @@ use super::view::{Portion, View};
 use super::{Evaluation, Thunk};
 use crate::codec;
 use crate::codec::EncodeError;
+use crate::encoding::{Decode, Encode};
 use crate::id::TransactionId;
 use crate::key::{Direction, Key, KeyRange, Value};
 use crate::limits::RECORD_BYTES_MAX;
 use crate::record::{Rules, Seed, Submitted};
 use crate::time::{Hlc, Timestamp};
-use crate::transaction::{Abort, Footprint, Outcome, ThunkId, Transaction, Versioned};
+use crate::transaction::{Abort, Footprint, ThunkId, Transaction, Versioned};
 
 /// The part of the catalog that says which indexes are ready.
 const INDEXES: &[u8] = b"~plimsoll.indexes\0";
@@ -71,7 +72,8 @@ impl<Q: QueryFn> Thunk for AsThunk<Q> {
     }
 }
 
-/// How calls name a query. They travel as dry runs.
+/// How meters, aborts and calls name a query, which has no versions. The id alone does not tell a
+/// query from a thunk: a call says which of them it means.
 pub fn query_id(name: &str) -> ThunkId {
     ThunkId {
         name: name.into(),
@@ -80,7 +82,7 @@ pub fn query_id(name: &str) -> ThunkId {
 }
 
 /// What the result of a query rests on.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Basis {
     /// The snapshot.
     pub at: Hlc,
@@ -94,7 +96,7 @@ pub struct Basis {
 }
 
 /// One run of a query.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Queried<O = Value> {
     /// Its output, or why there is none.
     pub result: Result<O, Abort>,
@@ -153,36 +155,6 @@ impl<O> Queried<O> {
         );
         basis.until = basis.until.min(until);
         (Self { result, basis }, cost)
-    }
-}
-
-impl Queried {
-    /// The form of a dry run. That has no field for the rest of the basis, which is its one write.
-    pub(super) fn into_effects(self) -> (Effects, Footprint) {
-        let (Basis { read, until, build, .. }, mut rest) = (self.basis, Vec::new());
-        codec::encode_plain(&(until, build), &mut rest);
-        let outcome = self.result.map_or_else(Outcome::Aborted, Outcome::Committed);
-        (
-            Effects {
-                outcome,
-                writes: [(Key::default(), Some(Value::new(rest)))].into(),
-                cost: 0,
-            },
-            read,
-        )
-    }
-
-    /// The other way round; `None` if these are not the effects of a query.
-    pub fn of_effects(at: Hlc, Effects { outcome, writes, .. }: Effects, read: Footprint) -> Option<Self> {
-        let (until, build) = codec::decode_plain(writes.get(&Key::default())?.as_ref()?.as_bytes()).ok()?;
-        let result = match outcome {
-            Outcome::Committed(output) => Ok(output),
-            Outcome::Aborted(abort) => Err(abort),
-        };
-        Some(Self {
-            result,
-            basis: Basis { at, read, until, build },
-        })
     }
 }
 

@@ -12,6 +12,7 @@ mod switch;
 mod tables;
 mod terms;
 
+pub(crate) use arguments::Readability;
 pub(crate) use destination::Destination;
 pub use list::ThunkList;
 pub(crate) use tables::Maintenance;
@@ -73,7 +74,7 @@ pub struct Registry {
     /// keys.
     pub(crate) feeds: BTreeMap<&'static str, (&'static str, Vec<u8>)>,
     /// For each registered action, whether it can read some arguments.
-    pub(crate) actions: BTreeMap<&'static str, fn(&Value) -> bool>,
+    pub(crate) actions: BTreeMap<&'static str, fn(&Value) -> Readability>,
     build: Option<Build>,
     shared_indexes: Option<super::evaluation::SharedIndexes>,
 }
@@ -590,9 +591,6 @@ impl Registry {
         now: Timestamp,
         view: &dyn View,
     ) -> Result<(Effects, Footprint), UnknownThunk> {
-        if let Some(queried) = self.run_query(transaction, (now.hlc, view)) {
-            return Ok(queried.into_effects());
-        }
         let (call, footprint) = (&transaction.call, &transaction.footprint);
         let invocation = Invocation::tentative(transaction, now);
         if call.is_switch() {
@@ -625,10 +623,7 @@ impl Registry {
         }
         Ok((effects, found))
     }
-}
 
-#[doc(hidden)]
-impl Registry {
     /// Removes thunks, so that the registry stands for an earlier release in a test.
     pub fn without(mut self, is_removed: impl Fn(&ThunkId) -> bool) -> Self {
         self.thunks.retain(|thunk, _| !is_removed(thunk));

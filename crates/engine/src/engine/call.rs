@@ -15,8 +15,9 @@ use plimsoll_core::groups::{GroupMap, GroupSet, Rule};
 use plimsoll_core::id::{GroupId, NodeId, TransactionId};
 use plimsoll_core::query::PageEnd;
 use plimsoll_core::role::Client;
+use plimsoll_core::thunk::query::Queried;
 use plimsoll_core::time::Hlc;
-use plimsoll_core::transaction::{Settlement, Transaction};
+use plimsoll_core::transaction::{Footprint, Settlement, Transaction};
 use plimsoll_protocol::{Change, Query, ReadMode, Reply, Trace};
 
 /// How long a process that shuts down waits for the answer to [`Call::Resign`].
@@ -75,9 +76,11 @@ pub enum Call {
         /// What to read from it.
         query: Query,
     },
-    /// Evaluate a transaction over a snapshot, and discard its writes. Answered by
+    /// Run a thunk or a query function over a snapshot, and discard its writes. Answered by
     /// [`Answer::Tried`].
     DryRun {
+        /// Which of the two the transaction names.
+        callee: Callee,
         /// The snapshot to use.
         mode: ReadMode,
         /// The transaction.
@@ -135,8 +138,46 @@ impl Call {
     }
 }
 
-/// The result of a dry run; `None` if the thunk is not registered at the replica.
-pub type Tried = Option<DryRun>;
+/// The kind of function that a dry run calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum Callee {
+    Thunk,
+    Query,
+}
+
+/// The result of a dry run; `None` if the function is not registered at the replica.
+pub type Tried = Option<DryRunResult>;
+
+/// What the [`Callee`] of a dry run has returned.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum DryRunResult {
+    Thunk(DryRun),
+    Query(Queried),
+}
+
+impl DryRunResult {
+    /// The keys that the function has touched without declaring them.
+    pub fn found(&self) -> &Footprint {
+        match self {
+            Self::Thunk(run) => &run.found,
+            Self::Query(run) => &run.basis.read,
+        }
+    }
+
+    pub fn into_thunk(self) -> Option<DryRun> {
+        match self {
+            Self::Thunk(run) => Some(run),
+            Self::Query(_) => None,
+        }
+    }
+
+    pub fn into_query(self) -> Option<Queried> {
+        match self {
+            Self::Thunk(_) => None,
+            Self::Query(run) => Some(run),
+        }
+    }
+}
 
 /// What was read from a snapshot: everything that was asked for, or as much of it as one answer can
 /// hold.

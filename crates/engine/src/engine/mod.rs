@@ -68,7 +68,7 @@ mod router;
 #[cfg(test)]
 mod tests;
 
-pub use call::{Answer, Call, Caller, Page, RESIGN_PATIENCE, Tried};
+pub use call::{Answer, Call, Callee, Caller, DryRunResult, Page, RESIGN_PATIENCE, Tried};
 pub use log::writer::{LogWriter, MayBeFull, Synced, Write};
 pub use messages::{
     Done, Dump, Effect, Input, Pressure, Prices, Question, ReaderRepair, Relayed, RepairReport, Report, RowCheck, Task,

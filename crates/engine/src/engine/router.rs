@@ -405,11 +405,12 @@ impl<C: Caller> Engine<C> {
                 return Some(protocol::Input::Read { request, mode, query });
             }
             Call::DryRun {
+                callee,
                 mode,
                 transaction,
                 client,
             } => {
-                let mut run = dry_run_request(cx, mode, transaction, client);
+                let mut run = dry_run_request(cx, mode, callee, transaction, client);
                 self.admission.probation.seed(&mut run.transaction);
                 // The host only chooses the snapshot.
                 let (request, query) = (callers.wait(cx, Waiting::DryRun(caller, run.into())), Query::default());

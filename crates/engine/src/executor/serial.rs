@@ -4,7 +4,6 @@
 //! This file has its state and the reads of it. `steps.rs` has the evaluation of a batch.
 
 use plimsoll_core::encoding::{Decode, Encode};
-use plimsoll_core::thunk::query::Queried;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -422,18 +421,5 @@ impl<V: Versions> View for Snapshot<'_, V> {
     ) -> Vec<(Key, Versioned)> {
         self.versions
             .portion_skipping(range, self.at, portion, direction, expired_at)
-    }
-}
-
-impl DryRun {
-    /// The run of a query function that this dry run at a snapshot reports.
-    pub fn queried(self, at: Hlc) -> Option<Queried> {
-        let Self {
-            outcome,
-            writes,
-            cost,
-            found,
-        } = self;
-        Queried::of_effects(at, Effects { outcome, writes, cost }, found)
     }
 }

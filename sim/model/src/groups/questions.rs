@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use plimsoll_engine::engine::Answer;
+use plimsoll_engine::engine::{Answer, DryRunResult};
 use plimsoll_engine::executor::{KeyChange, Known, Place, SerialExecutor, SnapshotError};
 use plimsoll_protocol::Reply;
 use plimsoll_store::{History, MemoryVersions};
@@ -22,7 +22,7 @@ pub(super) fn judge(
             | Answer::Tried(Err(SnapshotError::Collected { .. }), _)
             | Answer::Changes(Err(SnapshotError::Collected { .. }), _),
         ) => Some("questions refused"),
-        (Request::DryRun(transaction), Answer::Tried(Ok((at, Some(run))), _)) => {
+        (Request::DryRun(transaction), Answer::Tried(Ok((at, Some(DryRunResult::Thunk(run)))), _)) => {
             (serial.dry_run(transaction, *at).ok()?.ok()? == *run).then_some("dry runs")
         }
         (Request::Status(id), Answer::Status(status)) => match (&status.known, serial.outcome(*id)) {

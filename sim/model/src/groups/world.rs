@@ -9,7 +9,7 @@ use plimsoll_core::groups::{GroupId, Layout, Rule};
 use plimsoll_core::id::{NodeId, TransactionId};
 use plimsoll_core::thunk::{Registry, Thunk};
 use plimsoll_core::transaction::Transaction;
-use plimsoll_engine::engine::{Answer, Call, Done, Effect, Input, Question, Report, Task, Work, Write};
+use plimsoll_engine::engine::{Answer, Call, Callee, Done, Effect, Input, Question, Report, Task, Work, Write};
 use plimsoll_engine::executor::Checkpoint;
 use plimsoll_protocol::host::News;
 use plimsoll_protocol::message::Message;
@@ -267,6 +267,7 @@ impl World {
         let call = match request.clone() {
             Request::Read(mode, query) => Call::Read { mode, query },
             Request::DryRun(transaction) => Call::DryRun {
+                callee: Callee::Thunk,
                 mode: protocol::ReadMode::Strict,
                 transaction,
                 client: None,

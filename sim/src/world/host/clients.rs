@@ -109,7 +109,7 @@ impl Running {
                 record,
                 id,
                 effective: record,
-                outcome: run.outcome,
+                outcome: run.into_thunk()?.outcome,
             }),
             _ => None,
         }

@@ -56,7 +56,8 @@ impl Host {
             return outside.answer_relayed(time_us, number, Relayed::NotSent);
         };
         let call = match request {
-            Request::DryRun(mode, transaction) => Ok(Call::DryRun {
+            Request::DryRun(mode, callee, transaction) => Ok(Call::DryRun {
+                callee,
                 mode,
                 transaction,
                 client: None,

@@ -3,6 +3,7 @@
 //! A node converts the requests of such a caller to today's, and its responses back. A client does
 //! the reverse at such a node. The variants keep their order, which is their encoding.
 
+mod queries;
 #[cfg(test)]
 mod tests;
 
@@ -13,6 +14,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
 use tokio::time::timeout_at;
 
+use self::queries::OldDryRun;
 use super::directory::Directory;
 use super::status::{NodeStatus, Part, ReplicaError, StatusQuery};
 use super::wire::{
@@ -34,11 +36,13 @@ use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::ThunkId;
 use plimsoll_engine::client::interest::Poll;
 use plimsoll_engine::engine::{
-    CodeStatus, GroupLoad, HealingStatus, Health, LongRun, Page, ReplicaStatus, Rollout, Tried,
+    Callee, CodeStatus, GroupLoad, HealingStatus, Health, LongRun, Page, ReplicaStatus, Rollout,
 };
 use plimsoll_engine::executor::{Changes, ChangesQuery, JournalCursor, JournalPage, SnapshotError, Status};
 use plimsoll_protocol::node::witness::Testimony;
-use plimsoll_protocol::{Change, Query, ReadMode, Reply, Trace};
+use plimsoll_protocol::{Change, Query, ReadMode, Refusal, Reply, Trace};
+
+pub(super) use self::queries::identify_callee;
 
 #[derive(Debug, Encode, Decode)]
 enum OldRequest {
@@ -123,7 +127,7 @@ enum OldResponse {
     Stopped,
     Lost,
     Malformed(String),
-    Tried(Result<(Hlc, Tried), SnapshotError>),
+    Tried(Result<(Hlc, Option<OldDryRun>), SnapshotError>),
     Changes(Result<Changes, SnapshotError>),
     Genesis(GenesisId, Vec<NodeId>),
     Silent(Vec<NodeId>),
@@ -143,8 +147,14 @@ enum OldResponse {
     Uptime(Duration),
     LongRuns(Vec<LongRun>),
     Figures(Vec<Figures>),
-    Testified(Testimony, Found),
+    Testified(Testimony, OldFound),
     LateRules(Vec<Rule>),
+}
+
+#[derive(Debug, Encode, Decode)]
+enum OldFound {
+    Rows(Page),
+    Tried(Hlc, Option<OldDryRun>),
 }
 
 /// Decodes the request of a caller of 0.5.0.
@@ -157,13 +167,14 @@ pub(super) fn encode_response(response: Response) -> Vec<u8> {
     encode(&OldResponse::from(response))
 }
 
-/// Decodes the response of a node of 0.5.0.
-pub(crate) fn decode_response(bytes: &[u8]) -> Result<Response, String> {
-    decode::<OldResponse>(bytes).map(Response::from)
+/// Decodes the response of a node of 0.5.0. The result of a dry run does not say what has run, so
+/// it is read as that of `callee`.
+pub(crate) fn decode_response(bytes: &[u8], callee: Callee) -> Result<Response, String> {
+    decode::<OldResponse>(bytes).map(|response| response.upgrade(callee))
 }
 
 /// Sends a request to a node of 0.5.0 at once, and returns the future of its response.
-pub(super) fn exchange<Answer>(
+pub(crate) fn exchange<Answer>(
     request: Request,
     mut send: impl FnMut(Vec<u8>) -> Answer,
 ) -> BoxFuture<'static, Result<Response, ExchangeError>>
@@ -174,14 +185,24 @@ where
         let ask = |part| (part, send(encode(&OldRequest::for_part(part))));
         return assemble_status(query, query.parts().map(ask).collect()).boxed();
     }
+    let callee = match &request {
+        Request::Call(CallRequest {
+            purpose: Purpose::DryRun { callee, .. },
+            ..
+        }) => *callee,
+        _ => Callee::Thunk,
+    };
     match OldRequest::of(request) {
-        Some(request) => response_in(send(encode(&request))).boxed(),
+        Some(request) => response_in(send(encode(&request)), callee).boxed(),
         None => ready(Ok(Response::Malformed("0.5.0 has no such request".to_owned()))).boxed(),
     }
 }
 
-async fn response_in(answer: impl Future<Output = Result<Bytes, RequestError>>) -> Result<Response, ExchangeError> {
-    decode_response(&answer.await?).map_err(ExchangeError::InvalidResponse)
+async fn response_in(
+    answer: impl Future<Output = Result<Bytes, RequestError>>,
+    callee: Callee,
+) -> Result<Response, ExchangeError> {
+    decode_response(&answer.await?, callee).map_err(ExchangeError::InvalidResponse)
 }
 
 /// Waits for the response for each part. A node of 0.5.0 waits for its replica without a limit, so
@@ -194,9 +215,10 @@ async fn assemble_status(
     let mut status = Box::<NodeStatus>::default();
     for (part, answer) in answers {
         let is_of_replica = part.call().is_some();
+        let response = response_in(answer, Callee::Thunk);
         let response = match deadline {
-            Some(deadline) if is_of_replica => timeout_at(deadline, response_in(answer)).await,
-            _ => Ok(response_in(answer).await),
+            Some(deadline) if is_of_replica => timeout_at(deadline, response).await,
+            _ => Ok(response.await),
         };
         let Ok(response) = response else {
             status.add_error(ReplicaError::TimedOut);
@@ -331,7 +353,8 @@ impl OldRequest {
         let invocation = OldInvocation::from(&call.submitted);
         let (dry_run, quorum, partition) = match call.purpose {
             Purpose::Submit { partition } => (None, None, partition),
-            Purpose::DryRun { mode, quorum } => (Some(mode), quorum, None),
+            // A node of 0.5.0 tells a query by its name.
+            Purpose::DryRun { mode, quorum, .. } => (Some(mode), quorum, None),
         };
         let signature = match (call.form, dry_run) {
             (ArgumentForm::Unspecified, None) => return Self::Submit(id, invocation),
@@ -402,9 +425,14 @@ impl Typed {
     }
 }
 
+/// A dry run counts as a thunk's until [`identify_callee`] has seen it.
 fn purpose_of(dry_run: Option<ReadMode>) -> Purpose {
     match dry_run {
-        Some(mode) => Purpose::DryRun { mode, quorum: None },
+        Some(mode) => Purpose::DryRun {
+            callee: Callee::Thunk,
+            mode,
+            quorum: None,
+        },
         None => Purpose::Submit { partition: None },
     }
 }
@@ -425,6 +453,15 @@ impl From<Response> for OldResponse {
             }
             Response::Written(Written::Unknown) => Self::Written(None),
             Response::AdmitsEarlierNodes(_) => unreachable!("no request of 0.5.0 has this response"),
+            Response::Tried(tried) => Self::Tried(tried.map(|(at, run)| (at, run.map(OldDryRun::from)))),
+            Response::Testified(testimony, Found::Rows(page)) => Self::Testified(testimony, OldFound::Rows(page)),
+            Response::Testified(testimony, Found::Tried(at, run)) => {
+                Self::Testified(testimony, OldFound::Tried(at, run.map(OldDryRun::from)))
+            }
+            // A client retries this refusal at once, and holds nothing against the node.
+            Response::Reply(Reply::Refused(Refusal::OtherSignature { .. })) => {
+                Self::Reply(Reply::Refused(Refusal::ClockExhausted))
+            }
 
             Response::Reply(reply) => Self::Reply(reply),
             Response::Rows(rows) => Self::Rows(rows),
@@ -433,7 +470,6 @@ impl From<Response> for OldResponse {
             Response::Stopped => Self::Stopped,
             Response::Lost => Self::Lost,
             Response::Malformed(reason) => Self::Malformed(reason),
-            Response::Tried(tried) => Self::Tried(tried),
             Response::Changes(changes) => Self::Changes(changes),
             Response::Genesis(id, members) => Self::Genesis(id, members),
             Response::Silent(nodes) => Self::Silent(nodes),
@@ -443,7 +479,6 @@ impl From<Response> for OldResponse {
             Response::Layout(layout) => Self::Layout(layout),
             Response::OtherSignature => Self::OtherSignature,
             Response::Testimony(testimony) => Self::Testimony(testimony),
-            Response::Testified(testimony, found) => Self::Testified(testimony, found),
             Response::LateRules(rules) => Self::LateRules(rules),
         }
     }
@@ -467,45 +502,47 @@ impl OldResponse {
         }
         Response::from(status.replica_error.unwrap_or(ReplicaError::Lost)).into()
     }
-}
 
-impl From<OldResponse> for Response {
-    fn from(response: OldResponse) -> Self {
-        match response {
-            OldResponse::Inspected(replica) => Self::status_with(|status| status.replica = Some(replica)),
-            OldResponse::Health(health) => Self::status_with(|status| status.health = Some(health)),
-            OldResponse::Code(code) => Self::status_with(|status| status.code = Some(code)),
-            OldResponse::Groups(groups) => Self::status_with(|status| status.groups = Some(groups)),
-            OldResponse::Process(process) => Self::status_with(|status| status.process = Some(process)),
-            OldResponse::Builds(builds) => Self::status_with(|status| status.builds = Some(builds)),
-            OldResponse::Healing(healing) => Self::status_with(|status| status.healing = Some(healing)),
-            OldResponse::Uptime(uptime) => Self::status_with(|status| status.uptime = Some(uptime)),
-            OldResponse::LongRuns(runs) => Self::status_with(|status| status.long_runs = Some(runs)),
-            OldResponse::Figures(figures) => Self::status_with(|status| status.figures = Some(figures)),
+    fn upgrade(self, callee: Callee) -> Response {
+        let upgrade_run = |at, run: Option<OldDryRun>| run?.upgrade(callee, at);
+        match self {
+            Self::Inspected(replica) => Response::status_with(|status| status.replica = Some(replica)),
+            Self::Health(health) => Response::status_with(|status| status.health = Some(health)),
+            Self::Code(code) => Response::status_with(|status| status.code = Some(code)),
+            Self::Groups(groups) => Response::status_with(|status| status.groups = Some(groups)),
+            Self::Process(process) => Response::status_with(|status| status.process = Some(process)),
+            Self::Builds(builds) => Response::status_with(|status| status.builds = Some(builds)),
+            Self::Healing(healing) => Response::status_with(|status| status.healing = Some(healing)),
+            Self::Uptime(uptime) => Response::status_with(|status| status.uptime = Some(uptime)),
+            Self::LongRuns(runs) => Response::status_with(|status| status.long_runs = Some(runs)),
+            Self::Figures(figures) => Response::status_with(|status| status.figures = Some(figures)),
 
-            OldResponse::Written(Some((Ok(changes), active))) => Self::Written(Written::Keys { changes, active }),
-            OldResponse::Written(Some((Err(error), _))) => Self::Written(Written::Failed(error)),
-            OldResponse::Written(None) => Self::Written(Written::Unknown),
+            Self::Written(Some((Ok(changes), active))) => Response::Written(Written::Keys { changes, active }),
+            Self::Written(Some((Err(error), _))) => Response::Written(Written::Failed(error)),
+            Self::Written(None) => Response::Written(Written::Unknown),
+            Self::Tried(tried) => Response::Tried(tried.map(|(at, run)| (at, upgrade_run(at, run)))),
+            Self::Testified(testimony, OldFound::Rows(page)) => Response::Testified(testimony, Found::Rows(page)),
+            Self::Testified(testimony, OldFound::Tried(at, run)) => {
+                Response::Testified(testimony, Found::Tried(at, upgrade_run(at, run)))
+            }
 
-            OldResponse::Reply(reply) => Self::Reply(reply),
-            OldResponse::Rows(rows) => Self::Rows(rows),
-            OldResponse::Status(status) => Self::Status(status),
-            OldResponse::Directory(directory) => Self::Directory(directory),
-            OldResponse::Stopped => Self::Stopped,
-            OldResponse::Lost => Self::Lost,
-            OldResponse::Malformed(reason) => Self::Malformed(reason),
-            OldResponse::Tried(tried) => Self::Tried(tried),
-            OldResponse::Changes(changes) => Self::Changes(changes),
-            OldResponse::Genesis(id, members) => Self::Genesis(id, members),
-            OldResponse::Silent(nodes) => Self::Silent(nodes),
-            OldResponse::Traced(trace) => Self::Traced(trace),
-            OldResponse::Results(page) => Self::Results(page),
-            OldResponse::Unfounded(members) => Self::Unfounded(members),
-            OldResponse::Layout(layout) => Self::Layout(layout),
-            OldResponse::OtherSignature => Self::OtherSignature,
-            OldResponse::Testimony(testimony) => Self::Testimony(testimony),
-            OldResponse::Testified(testimony, found) => Self::Testified(testimony, found),
-            OldResponse::LateRules(rules) => Self::LateRules(rules),
+            Self::Reply(reply) => Response::Reply(reply),
+            Self::Rows(rows) => Response::Rows(rows),
+            Self::Status(status) => Response::Status(status),
+            Self::Directory(directory) => Response::Directory(directory),
+            Self::Stopped => Response::Stopped,
+            Self::Lost => Response::Lost,
+            Self::Malformed(reason) => Response::Malformed(reason),
+            Self::Changes(changes) => Response::Changes(changes),
+            Self::Genesis(id, members) => Response::Genesis(id, members),
+            Self::Silent(nodes) => Response::Silent(nodes),
+            Self::Traced(trace) => Response::Traced(trace),
+            Self::Results(page) => Response::Results(page),
+            Self::Unfounded(members) => Response::Unfounded(members),
+            Self::Layout(layout) => Response::Layout(layout),
+            Self::OtherSignature => Response::OtherSignature,
+            Self::Testimony(testimony) => Response::Testimony(testimony),
+            Self::LateRules(rules) => Response::LateRules(rules),
         }
     }
 }

@@ -7,6 +7,8 @@ use futures_util::future::Either;
 use super::*;
 use crate::runtime::remote::allowed::is_allowed;
 use plimsoll_core::role::{Client, Role, Scope};
+use plimsoll_core::thunk::Registry;
+use plimsoll_engine::engine::DryRunResult;
 
 /// The id 9, version 1 of the thunk `t`, and two bytes of arguments.
 const CALL: &[u8] = &[9, 1, b't', 1, 2, 0xa, 0xb];
@@ -62,6 +64,7 @@ fn each_way_to_submit_or_try_a_call_becomes_the_one_request() {
     assert!(matches!(
         dry_run.purpose,
         Purpose::DryRun {
+            callee: Callee::Thunk,
             mode: ReadMode::Snapshot,
             quorum: None
         }
@@ -76,6 +79,7 @@ fn each_way_to_submit_or_try_a_call_becomes_the_one_request() {
     assert!(matches!(
         named.purpose,
         Purpose::DryRun {
+            callee: Callee::Thunk,
             mode: ReadMode::Strict,
             quorum: None
         }
@@ -198,7 +202,7 @@ fn responses_keep_their_bytes_and_their_meaning() {
         (&[29, 0], "LateRules("),
     ];
     for (bytes, meaning) in golden {
-        let response = decode_response(bytes).unwrap_or_else(|error| panic!("{bytes:?}: {error}"));
+        let response = decode_response(bytes, Callee::Thunk).unwrap_or_else(|error| panic!("{bytes:?}: {error}"));
         assert!(format!("{response:?}").contains(meaning), "{bytes:?} is {response:?}");
         assert_eq!(encode_response(response), bytes);
     }
@@ -210,6 +214,51 @@ fn what_0_5_0_has_no_variant_for_gets_the_response_that_it_had() {
     assert_eq!(encode_response(withheld), [24, 1, 1, 0, 0, 0, 0]);
     let stopped = Response::status_with(|status| status.add_error(ReplicaError::Stopped));
     assert_eq!(encode_response(stopped), [5]);
+    let refused = |refusal| encode_response(Response::Reply(Reply::Refused(refusal)));
+    let node = NodeId::new(2);
+    assert_eq!(
+        refused(Refusal::OtherSignature { node }),
+        refused(Refusal::ClockExhausted)
+    );
+}
+
+#[test]
+fn a_dry_run_of_version_0_calls_a_query() {
+    for (version, expected) in [(0, Callee::Query), (1, Callee::Thunk)] {
+        let Request::Call(mut call) = round_trip(&client(), &[6, 2, 9, 1, b't', version, 0]) else {
+            panic!("it is a call");
+        };
+        identify_callee(&mut call, &Registry::with_builtins());
+        assert!(matches!(call.purpose, Purpose::DryRun { callee, .. } if callee == expected));
+    }
+}
+
+#[tokio::test]
+async fn only_the_caller_of_a_query_takes_a_write_to_the_empty_key_for_its_basis() {
+    // At snapshot 5: the output 7, a write of "until 9, no build" to the empty key, no cost or reads.
+    const TRIED: &[u8] = &[8, 0, 5, 1, 0, 1, 7, 1, 0, 1, 2, 9, 0, 0, 0, 0, 0];
+    for callee in [Callee::Thunk, Callee::Query] {
+        let mut call = call_in(&client(), &around_call(&[6, 2], &[]));
+        call.purpose = Purpose::DryRun {
+            callee,
+            mode: ReadMode::Snapshot,
+            quorum: None,
+        };
+        let answer = |_| ready(Ok(Bytes::from_static(TRIED)));
+        let response = exchange(Request::Call(call), answer).await.unwrap();
+        match (callee, &response) {
+            (Callee::Thunk, Response::Tried(Ok((_, Some(DryRunResult::Thunk(run)))))) => {
+                assert_eq!(run.writes.len(), 1);
+            }
+            (Callee::Query, Response::Tried(Ok((_, Some(DryRunResult::Query(run)))))) => {
+                assert_eq!(run.result, Ok(Value::new([7])));
+                assert_eq!(run.basis.at, Hlc::from_bits(5));
+                assert_eq!(run.basis.until, Hlc::from_bits(9));
+            }
+            other => panic!("{other:?}"),
+        }
+        assert_eq!(encode_response(response), TRIED);
+    }
 }
 
 #[tokio::test]

@@ -31,6 +31,7 @@ impl Registry {
         if name.starts_with(RESERVED_PREFIX) {
             return Err(RegistryError::Reserved { name: name.into() });
         } else if self.any_code(&id).is_ok() {
+            // A thunk of version 0 takes the name too, since clients of 0.5.0 call both alike.
             return Err(RegistryError::QueryTwice(name));
         }
         let function = Function::new(&id, true, code, self.clock);
@@ -42,14 +43,16 @@ impl Registry {
     pub fn queries(&self) -> impl Iterator<Item = &str> {
         self.queries.keys().map(|id| &*id.name)
     }
+}
 
-    #[doc(hidden)]
+#[doc(hidden)]
+impl Registry {
     pub fn is_query(&self, id: &ThunkId) -> bool {
         self.queries.contains_key(id)
     }
 
-    /// Runs a call, if it is one of a query.
-    pub(crate) fn run_query(&self, transaction: &Transaction, snapshot: (Hlc, &dyn View)) -> Option<Queried> {
+    /// Runs the call of a query. Returns `None` if that is not registered.
+    pub fn run_query(&self, transaction: &Transaction, snapshot: (Hlc, &dyn View)) -> Option<Queried> {
         let (call, seed) = (&transaction.call, transaction.header.seed.as_deref());
         let code = self.queries.get(&call.thunk)?;
         let run = |evaluation: &mut Evaluation<'_>| code.evaluate(&call.arguments, evaluation);

@@ -41,8 +41,8 @@ pub const PAUSE: Duration = Duration::from_millis(5);
 pub const SUSPECT_PATIENCE: Duration = Duration::from_millis(500);
 
 /// Whether a refusal passes by itself very soon: an epoch ends, a ceiling becomes durable, an
-/// answer is taken, a client has paid off what it has spent, or a node fetches what the former
-/// definition of a table has done.
+/// answer is taken, a client has paid off what it has spent, the arguments go by name next time, or
+/// a node fetches what the former definition of a table has done.
 pub fn is_passing(refusal: &Refusal) -> bool {
     if let Refusal::Blocked { thunk, .. } = refusal {
         return thunk.name.starts_with(MAINTENANCE_PREFIX);
@@ -50,6 +50,7 @@ pub fn is_passing(refusal: &Refusal) -> bool {
     matches!(
         refusal,
         Refusal::ClockExhausted
+            | Refusal::OtherSignature { .. }
             | Refusal::AnswersWait { .. }
             | Refusal::ShareSpent
             | Refusal::NotCoordinator { .. }
@@ -72,7 +73,10 @@ pub fn keep(last: &mut Option<Refusal>, refusal: Refusal) {
         (Some(last), Refusal::Resigned { .. }) => is_passing(last),
         (Some(last), Refusal::NotAdmitted { .. }) => matches!(
             last,
-            Refusal::Behind { .. } | Refusal::ClockExhausted | Refusal::IndexBuilding { .. }
+            Refusal::Behind { .. }
+                | Refusal::ClockExhausted
+                | Refusal::OtherSignature { .. }
+                | Refusal::IndexBuilding { .. }
         ),
         (Some(_), _) => false,
     };

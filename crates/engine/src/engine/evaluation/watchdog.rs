@@ -124,7 +124,7 @@ impl Watchdog {
             match callers.get(request) {
                 Some(Waiting::Read(..)) => is_settled(query),
                 Some(Waiting::DryRun(_, request)) => {
-                    read_by_dry_run(&request.transaction, &cx.registry).is_some_and(|query| is_settled(&query))
+                    read_by_dry_run(request, &cx.registry).is_some_and(|query| is_settled(&query))
                 }
                 _ => false,
             }

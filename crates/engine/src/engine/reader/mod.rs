@@ -16,7 +16,7 @@ pub(super) mod watches;
 
 use std::sync::Arc;
 
-use super::call::{Answer, Caller, Tried};
+use super::call::{Answer, Caller, DryRunResult, Tried};
 use super::messages::{DiskRead, Done, Question, RepairEvent, Report};
 use super::quota::ledger::{AnswerLedger, HeldBytes};
 use super::quota::share::ClientShare;
@@ -25,7 +25,7 @@ use super::state::pieces::Pieces;
 use super::state::shared::Shared;
 use super::state::snapshot::Snapshot;
 use super::worker::Worker;
-use crate::executor::{Changes, DryRun, Pager, Place, SnapshotError};
+use crate::executor::{Changes, Pager, Place, SnapshotError};
 use crate::replica::ReplicaState;
 use inquiry::Inquiries;
 use pages::Pages;
@@ -252,15 +252,21 @@ pub(crate) fn dry_run_answer(
 }
 
 /// The bytes of a dry run's result.
-fn bytes_of(run: &DryRun) -> usize {
-    let writes = run.writes.iter().map(|(key, value)| {
-        let value = value.as_ref().map_or(0, |value| value.as_bytes().len());
-        ENTRY_BYTES + key.as_bytes().len() + value
-    });
-    let output = match &run.outcome {
-        Outcome::Committed(output) => output.as_bytes().len(),
-        Outcome::Aborted(_) => 0,
+fn bytes_of(result: &DryRunResult) -> usize {
+    let found = result.found().keys().map(|key| ENTRY_BYTES + key.as_bytes().len());
+    let returned = match result {
+        DryRunResult::Thunk(run) => {
+            let writes = run.writes.iter().map(|(key, value)| {
+                let value = value.as_ref().map_or(0, |value| value.as_bytes().len());
+                ENTRY_BYTES + key.as_bytes().len() + value
+            });
+            let output = match &run.outcome {
+                Outcome::Committed(output) => output.as_bytes().len(),
+                Outcome::Aborted(_) => 0,
+            };
+            output + writes.sum::<usize>()
+        }
+        DryRunResult::Query(run) => run.result.as_ref().map_or(0, |output| output.as_bytes().len()),
     };
-    let found = run.found.keys().map(|key| ENTRY_BYTES + key.as_bytes().len());
-    ENTRY_BYTES + output + writes.sum::<usize>() + found.sum::<usize>()
+    ENTRY_BYTES + returned + found.sum::<usize>()
 }

@@ -8,7 +8,7 @@ pub(crate) mod trials;
 
 use std::sync::Arc;
 
-use super::call::{Answer, Caller, Page};
+use super::call::{Answer, Callee, Caller, Page};
 use super::callers::Waiting;
 use super::context::Context;
 use super::messages::{Effect, Question};
@@ -41,12 +41,14 @@ pub(crate) struct Reads<C> {
 pub(crate) fn dry_run_request(
     cx: &Context,
     mode: ReadMode,
+    callee: Callee,
     mut transaction: Transaction,
     client: Option<Arc<Client>>,
 ) -> DryRunRequest {
     stamp(&mut transaction, cx.level());
     let last_switch = cx.active.as_ref().map(|active| active.switches);
     DryRunRequest {
+        callee,
         transaction,
         client,
         reads_before_switch: last_switch.filter(|_| matches!(mode, ReadMode::At(_))),

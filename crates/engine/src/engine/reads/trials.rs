@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::engine::call::{Answer, Caller, Tried};
+use crate::engine::call::{Answer, Caller, DryRunResult, Tried};
 use crate::engine::context::Context;
 use crate::engine::messages::{Effect, Question};
 use crate::engine::quota::ledger::{AnswerLedger, HeldBytes};
@@ -165,7 +165,8 @@ impl<C: Caller> Trials<C> {
 
 /// The keys that a trial has touched.
 pub(crate) fn touched((_, tried): (Hlc, Tried)) -> Footprint {
-    tried.map(|run| run.found).unwrap_or_default()
+    let run = tried.and_then(DryRunResult::into_thunk);
+    run.map(|run| run.found).unwrap_or_default()
 }
 
 /// The groups whose replicas here can be read at `at`, with their epochs and bounds.

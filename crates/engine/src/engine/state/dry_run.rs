@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::confined::Confined;
-use crate::engine::call::Tried;
+use crate::engine::call::{Callee, DryRunResult, Tried};
 use crate::executor::DryRun;
 use plimsoll_core::id::NodeId;
 use plimsoll_core::role::Client;
@@ -17,6 +17,7 @@ use plimsoll_protocol::Refusal;
 /// A dry run or the call of a query function, as the engine has admitted it.
 #[derive(Debug)]
 pub struct DryRunRequest {
+    pub(crate) callee: Callee,
     pub(crate) transaction: Transaction,
     /// `None` for the program itself, and for callers without a name.
     pub(crate) client: Option<Arc<Client>>,
@@ -28,6 +29,7 @@ pub struct DryRunRequest {
 impl From<Transaction> for DryRunRequest {
     fn from(transaction: Transaction) -> Self {
         Self {
+            callee: Callee::Thunk,
             transaction,
             client: None,
             reads_before_switch: None,
@@ -43,10 +45,18 @@ impl DryRunRequest {
         now: Timestamp,
         view: &dyn View,
     ) -> Result<Tried, Refusal> {
-        let run = |view| registry.try_out(&self.transaction, now, view).map(DryRun::from).ok();
+        let run = |view| match self.callee {
+            Callee::Thunk => {
+                let effects = registry.try_out(&self.transaction, now, view).ok()?;
+                Some(DryRunResult::Thunk(DryRun::from(effects)))
+            }
+            Callee::Query => registry
+                .run_query(&self.transaction, (now.hlc, view))
+                .map(DryRunResult::Query),
+        };
         let call = &self.transaction.call;
         // Declared keys were compared with the scope before the call came here.
-        let is_open = registry.is_query(&call.thunk) || registry.finds_keys(&call.thunk);
+        let is_open = self.callee == Callee::Query || registry.finds_keys(&call.thunk);
         let client = self.client.as_deref();
         let limited = client.filter(|client| is_open && !client.scope.keys.is_empty());
         let confined = limited.map(|client| Confined::new(view, client));

@@ -9,7 +9,7 @@ use std::cell::Cell;
 use super::dry_run::DryRunRequest;
 use super::shared::Shared;
 use super::sync::RwLockReadGuard;
-use crate::engine::call::{Page, Tried};
+use crate::engine::call::{Callee, DryRunResult, Page, Tried};
 use crate::executor::{Pager, Schedule, SnapshotError, merged};
 use crate::replica::ReplicaState;
 use plimsoll_core::feed::keys::readable;
@@ -18,7 +18,7 @@ use plimsoll_core::key::{Direction, Key, KeyRange};
 use plimsoll_core::query::{Query, Scan};
 use plimsoll_core::thunk::{Registry, Resolve, View, restore};
 use plimsoll_core::time::{Hlc, Timestamp};
-use plimsoll_core::transaction::{Footprint, Transaction, Versioned};
+use plimsoll_core::transaction::{Footprint, Versioned};
 use plimsoll_protocol::Refusal;
 use plimsoll_store::{Portion, hurry};
 
@@ -170,9 +170,9 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
         if Resolve::is(&transaction.call.thunk) {
             // This thunk looks only at outcomes, which no view shows.
             let tried = self.shared.look(|state| state.dry_run(transaction, self.at.hlc))?;
-            return Ok(Ok(tried.ok()));
+            return Ok(Ok(tried.ok().map(DryRunResult::Thunk)));
         }
-        if registry.is_query(&transaction.call.thunk) {
+        if request.callee == Callee::Query {
             self.for_function();
         }
         self.checked(request.run((node, registry), self.at, self))
@@ -192,11 +192,12 @@ impl<'a, S: ReplicaState> Snapshot<'a, S> {
 
 /// All that a dry run of the transaction may read. None if its footprint does not say that: it
 /// finds its keys, or it reads outcomes.
-pub(crate) fn read_by_dry_run(transaction: &Transaction, registry: &Registry) -> Option<Query> {
+pub(crate) fn read_by_dry_run(request: &DryRunRequest, registry: &Registry) -> Option<Query> {
+    let transaction = &request.transaction;
     let Footprint { reads, ranges, writes } = &transaction.footprint;
     let is_declared = !registry.finds_keys(&transaction.call.thunk)
         && !Resolve::is(&transaction.call.thunk)
-        && !registry.is_query(&transaction.call.thunk);
+        && request.callee == Callee::Thunk;
     is_declared.then(|| Query {
         keys: [&reads[..], writes].concat(),
         ranges: ranges

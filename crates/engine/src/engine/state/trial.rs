@@ -11,7 +11,7 @@ use std::ops::Bound;
 use super::dry_run::DryRunRequest;
 use super::shared::Shared;
 use super::snapshot::Snapshot;
-use crate::engine::call::{Page, Tried};
+use crate::engine::call::{DryRunResult, Page, Tried};
 use crate::executor::{DryRun, is_readable};
 use crate::replica::ReplicaState;
 use plimsoll_core::groups::GroupMap;
@@ -154,7 +154,7 @@ impl Trial {
         };
         let now = Timestamp::last_at(self.advises_at.unwrap_or(self.at));
         let mut tried = self.request.run(code, now, &run);
-        if let (Ok(Some(DryRun { writes, found, .. })), Some(_)) = (&mut tried, self.advises_at) {
+        if let (Ok(Some(DryRunResult::Thunk(DryRun { writes, found, .. }))), Some(_)) = (&mut tried, self.advises_at) {
             *found = run.read.take().in_order().write_all(std::mem::take(writes).into_keys());
         }
         self.result = (self.missed.borrow().parts() == 0).then_some(tried);

@@ -8,9 +8,9 @@ use plimsoll_core::encoding::{Decode, Encode};
 use plimsoll_protocol::Refusal;
 
 /// The causes are the variants of [`Refusal`]. Their number is part of the format of a status, so
-/// the last four are not among them: nodes never send the first, and the others count as overload
-/// and as a dispute.
-const CAUSES: usize = Refusal::VARIANTS.len() - 4;
+/// the last five are not among them. [`RefusalCounter::count`] adds three of those to other causes,
+/// and a replica raises neither `Diverged` nor `OtherSignature`.
+const CAUSES: usize = Refusal::VARIANTS.len() - 5;
 
 /// How often a replica has refused a call since it started, by cause.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]

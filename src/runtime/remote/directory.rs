@@ -5,8 +5,12 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::fs;
 use std::io;
+use std::num::NonZeroU64;
 use std::path::Path;
 
+use bincode::de::Decoder;
+use bincode::enc::Encoder;
+use bincode::error::{DecodeError, EncodeError};
 use plimsoll_core::encoding::{Decode, Encode};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -34,32 +38,47 @@ pub(crate) struct Directory {
 }
 
 /// Where a node says that it is.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct Place {
     address: String,
-    /// When the node announced it, in milliseconds of its wall clock; 0 if the address comes from a
-    /// configuration.
-    since: u64,
+    /// When the node last announced an address, in milliseconds of its wall clock. `None` if only a
+    /// configuration has named it, which every announcement outdoes.
+    announced: Option<NonZeroU64>,
 }
+
+impl Encode for Place {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        (&self.address, self.announced.map_or(0, NonZeroU64::get)).encode(encoder)
+    }
+}
+
+impl<Context> Decode<Context> for Place {
+    fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let address = String::decode(decoder)?;
+        let announced = NonZeroU64::new(u64::decode(decoder)?);
+        Ok(Self { address, announced })
+    }
+}
+
+bincode::impl_borrow_decode!(Place);
 
 impl Directory {
     /// Enters the address that a configuration gives for a node. It holds until the node's own
     /// announcement arrives.
     pub(crate) fn configure(&mut self, node: NodeId, address: &Address) {
-        let since = self.entries.get(&node).map_or(0, |place| place.since);
+        let announced = self.entries.get(&node).and_then(|place| place.announced);
         let address = address.to_string();
-        self.entries.insert(node, Place { address, since });
+        self.entries.insert(node, Place { address, announced });
     }
 
     /// Enters the address that a node announces for itself.
-    pub(crate) fn announce(&mut self, node: NodeId, address: &Address, since: u64) {
+    pub(crate) fn announce(&mut self, node: NodeId, address: &Address, now_ms: u64) {
         // It must outdo the last announcement, also if the clock has gone back.
-        let since = self
-            .entries
-            .get(&node)
-            .map_or(since, |last| since.max(last.since.saturating_add(1)));
+        let last = self.entries.get(&node).and_then(|place| place.announced);
+        let earliest = last.map_or(NonZeroU64::MIN, |last| last.saturating_add(1));
+        let announced = NonZeroU64::new(now_ms).max(Some(earliest));
         let address = address.to_string();
-        self.entries.insert(node, Place { address, since });
+        self.entries.insert(node, Place { address, announced });
     }
 
     /// Takes over what is newer in `other`. Returns the nodes whose address has changed.
@@ -69,7 +88,7 @@ impl Directory {
             let Some(address) = place.address() else { continue };
             let is_full = self.entries.len() >= NODES_MAX;
             match self.entries.entry(node) {
-                Entry::Occupied(mut known) if known.get().since < place.since => {
+                Entry::Occupied(mut known) if known.get().announced < place.announced => {
                     if known.get().address != place.address {
                         changed.push((node, address));
                     }
@@ -177,7 +196,7 @@ mod tests {
         let mut wrong = Directory::default();
         let place = |address: &str| Place {
             address: address.to_owned(),
-            since: 1,
+            announced: Some(NonZeroU64::MIN),
         };
         wrong.entries.insert(NodeId::new(1), place("nowhere"));
         wrong
@@ -187,6 +206,18 @@ mod tests {
         let mut many = Directory::default();
         (1..3_000).for_each(|node| many.announce(NodeId::new(node), &address(1), 1));
         assert_eq!(here.merge(many).len(), NODES_MAX);
+    }
+
+    #[test]
+    fn a_configured_and_an_announced_address_keep_their_released_bytes() {
+        let mut directory = Directory::default();
+        let address = Address::Host("a:1".to_owned());
+        directory.configure(NodeId::new(1), &address);
+        directory.announce(NodeId::new(2), &address, 5);
+        let mut bytes = Vec::new();
+        encode_plain(&directory, &mut bytes);
+        assert_eq!(bytes, b"\x02\x01\x03a:1\x00\x02\x03a:1\x05");
+        assert_eq!(decode_plain::<Directory>(&bytes).unwrap(), directory);
     }
 
     #[test]

@@ -8,9 +8,9 @@ use crate::engine::context::Context;
 use crate::engine::log::durability::Durability;
 use crate::engine::messages::{Effect, HealingTask, Work, WorkerRepair};
 use crate::engine::peer::{PeerMessage, RepairMessage, RowsRequestId};
-use crate::engine::state::damage::Condition;
+use crate::engine::state::damage::{Blockage, Condition};
 use plimsoll_core::id::{GroupId, NodeId};
-use plimsoll_core::time::{Hlc, Monotonic, Now, Timestamp};
+use plimsoll_core::time::{Hlc, Monotonic, Now};
 use plimsoll_protocol::LogEntry;
 use plimsoll_protocol::asking::Asking;
 use plimsoll_protocol::node::Node;
@@ -160,14 +160,17 @@ impl Healing {
             self.give_worker(cx, group, HealingTask::GiveUp, effects);
         }
         let is_overdue = now.monotonic.since(replica.blocked_since) >= SNAPSHOT_AFTER;
-        let overdue = condition.blocked.filter(|_| is_overdue);
-        let at = condition.is_lost.then_some(Timestamp::last_at(Hlc::MAX)).or(overdue)?;
+        let blockage = match condition.blocked {
+            _ if condition.is_lost => Blockage::State,
+            Some(blockage) if is_overdue => blockage,
+            _ => return None,
+        };
         if peers.is_empty() {
             let damage = condition.damage.as_ref();
             return Some(damage.map_or("a stored row cannot be decoded".to_owned(), StoreError::to_string));
         }
         cx.host.note_damage(&mut cx.root, group);
-        cx.skip_by_snapshot(group, at);
+        cx.skip_by_snapshot(group, blockage.upto());
         let evaluated = cx.node_of(group).evaluated();
         for peer in peers {
             let flush = PeerMessage::Repair(group, RepairMessage::Flush(evaluated));

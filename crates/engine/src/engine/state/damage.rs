@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use crate::replica::archive::Archive;
-use plimsoll_core::time::Timestamp;
+use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_store::StoreError;
 use plimsoll_store::versions::mending::RowsWanted;
 
@@ -24,12 +24,30 @@ pub(crate) struct Condition {
     pub(crate) wanted: Option<(u64, RowsWanted)>,
     /// How many attempts in a row have failed.
     pub(crate) failures: usize,
-    /// The record that has met damage.
-    pub(crate) blocked: Option<Timestamp>,
+    pub(crate) blocked: Option<Blockage>,
     /// How many entries of a snapshot have come, and how many it has.
     pub(crate) received: Option<(u64, u64)>,
     /// Whether that snapshot waits for disk space.
     pub(crate) is_cramped: bool,
+}
+
+/// How damage keeps a replica from evaluating.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Blockage {
+    /// The record at this timestamp has met damage.
+    Record(Timestamp),
+    /// The state is unusable, whatever the record.
+    State,
+}
+
+impl Blockage {
+    /// The bound up to which the replica cannot evaluate records without help.
+    pub(crate) fn upto(self) -> Timestamp {
+        match self {
+            Self::Record(at) => at,
+            Self::State => Timestamp::last_at(Hlc::MAX),
+        }
+    }
 }
 
 #[derive(Debug, Default)]

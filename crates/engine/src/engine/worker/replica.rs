@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::held::Held;
 use super::turn::{Stall, Wait, next_of};
+use crate::engine::state::damage::Blockage;
 use crate::engine::state::pages::part_of;
 use crate::engine::state::pieces::Pieces;
 use crate::engine::state::published::Publisher;
@@ -71,8 +72,8 @@ pub(super) struct Replica<S> {
 /// How a replica stands with damage.
 #[derive(Debug, Default)]
 pub(super) struct Healing {
-    /// The record that has met it, with its result if that only could not be applied.
-    pub(super) blocked: Option<Timestamp>,
+    pub(super) blocked: Option<Blockage>,
+    /// The result of the blocked record, if that only could not be applied.
     unapplied: Option<Computed>,
     pub(super) mending: Option<Mending>,
     /// The number of its next question, and how many attempts in a row have failed.
@@ -224,10 +225,11 @@ impl<S: ReplicaState> Replica<S> {
         let (shared, group) = (Arc::clone(&self.shared), self.shared.id);
         let pipeline = shared.pipeline();
         self.awaits_credit = false;
-        self.healing.blocked = self.is_unusable().then(|| Timestamp::last_at(Hlc::MAX));
-        if self.healing.blocked.is_some() {
+        if self.is_unusable() {
+            self.healing.blocked = Some(Blockage::State);
             return Ok(());
         }
+        self.healing.blocked = None;
         while let Some((batch, mark)) = self.backlog.front().filter(|_| !self.is_quarantined).cloned() {
             let mut run = shared.read().executor().begin(&batch);
             run = run.journalled(pipeline.journal().clone());
@@ -282,7 +284,7 @@ impl<S: ReplicaState> Replica<S> {
         });
         self.held.extend(&self.shared, records);
         if self.shared.read().executor().versions().failure().is_some() {
-            self.healing.blocked = Some(turn);
+            self.healing.blocked = Some(Blockage::Record(turn));
             self.shared.pipeline().suspend(self.shared.id, turn, false);
         }
     }
@@ -352,7 +354,7 @@ impl<S: ReplicaState> Replica<S> {
 
     /// Stops evaluation at a record that has met damage, until that is repaired.
     fn suspend_at(&mut self, at: Timestamp) {
-        self.healing.blocked = Some(at);
+        self.healing.blocked = Some(Blockage::Record(at));
         let has_result = self.healing.unapplied.is_some();
         self.shared.pipeline().suspend(self.shared.id, at, has_result);
     }

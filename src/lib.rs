@@ -150,11 +150,6 @@ pub use runtime::Plimsoll;
 pub mod action {
     pub use plimsoll_core::action::action;
     pub use plimsoll_core::action::{ACTIONS, Action, ActionError, ActionId, Failed, Pending, Run};
-    pub use plimsoll_core::codec::fields::FieldSlot;
-    pub use plimsoll_core::codec::fields::element;
-    pub use plimsoll_core::codec::fields::read_fields;
-    #[cfg(feature = "macros")]
-    pub use plimsoll_core::thunk::schema::probe::Probed;
 }
 
 /// Sharding: which group of nodes owns a key.

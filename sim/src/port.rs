@@ -128,7 +128,6 @@ pub trait Clients {
     fn is_idle(&self) -> bool;
 
     /// The load is to go on with a few clients, so that a backlog can clear.
-    #[doc(hidden)]
     fn lighten(&mut self) {}
 
     /// The load phase is over: send nothing new, finish open calls, and then make the final reads.

@@ -21,7 +21,6 @@
 
 mod descriptors;
 #[cfg(feature = "fuzzing")]
-#[doc(hidden)]
 pub mod fuzzing;
 pub(crate) mod handle;
 mod mail;

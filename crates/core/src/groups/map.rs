@@ -243,10 +243,7 @@ impl GroupMap {
             .map(|scan| self.scanned_by(&scan.range))
             .fold(of_keys, GroupSet::and)
     }
-}
 
-#[doc(hidden)]
-impl GroupMap {
     /// This map with further rules, which count where they overlap with anything before.
     pub fn with(&self, rules: &[Rule]) -> Result<Self, GroupsError> {
         let mut next = self.clone();

@@ -2,6 +2,7 @@
 //! of a transaction.
 
 pub(crate) mod access;
+pub(crate) mod contents;
 mod fields;
 pub(crate) mod input;
 pub(crate) mod script;

@@ -4,12 +4,9 @@ use std::time::Duration;
 
 use clap::Args;
 use plimsoll::Plimsoll;
-use plimsoll::key::{Direction, Key, KeyRange};
-use plimsoll::query::{ReadMode, Scan};
+use plimsoll::key::KeyRange;
 use plimsoll::runtime::{Committed, ReadError};
-use plimsoll::table::catalog::TABLES;
 use plimsoll::thunk::{Delete, DeleteRange};
-use plimsoll_core::table::range_of;
 use plimsoll_core::thunk::administer::Administer;
 use plimsoll_http::typed::Typed;
 use serde_json::{Map, json};
@@ -20,11 +17,15 @@ use super::write::{EXIT_STATUS, place};
 use super::{Answer, Failure, say};
 use crate::ask::Ask;
 use crate::ask::access::Access;
+use crate::ask::contents::{add_count, count_keys, table_within};
 use crate::ask::shown::Form;
 use crate::ask::submit::{Identity, submit};
 
 /// A range of any size is deleted at once, so counting it beforehand must not take much longer.
 const COUNTED_FOR: Duration = Duration::from_secs(2);
+
+/// A range with one end may have so many keys. With more, the other end may have been forgotten.
+const OPEN_RANGE_KEYS_MAX: u64 = 10;
 
 /// Remove one key, all keys of a range, or all rows of a table.
 #[derive(Args)]
@@ -40,6 +41,9 @@ pub(crate) struct DeleteArguments {
     /// With --table, remove all its rows and their index entries.
     #[arg(long, requires = "table", conflicts_with_all = ["id", "prefix", "from", "to"])]
     all: bool,
+    /// Let the range take the rows of registered tables too.
+    #[arg(long, conflicts_with_all = ["key", "table"])]
+    with_tables: bool,
     /// Only count the keys or rows that would be removed.
     #[arg(long, conflicts_with = "id")]
     dry_run: bool,
@@ -78,7 +82,7 @@ impl DeleteArguments {
         };
         let key = key.map_err(Failure::Usage)?;
         if self.dry_run {
-            return self.try_out(database, KeyRange::new(key.clone(), key.next())).await;
+            return self.try_out(database, &KeyRange::new(key.clone(), key.next())).await;
         }
         let tell = |committed: &Committed<u64>| {
             let was = committed.output > 0;
@@ -94,24 +98,14 @@ impl DeleteArguments {
 
     async fn delete_range(&self, database: &Plimsoll) -> Result<Answer, Failure> {
         let range = self.span.range(database, self.form).await?;
-        if range.start().as_bytes().is_empty() && range.end().is_none() {
-            let why = "an empty --prefix or --from would delete every key; to do that, pass --hex --from '' --to ffff";
-            return Err(Failure::Usage(why.to_owned()));
+        if self.span.table.is_none() {
+            self.check_range(database, &range).await?;
         }
-        if self.span.has_one_end()
-            && let Some(table) = table_within(database, &range).await
-        {
-            return Err(Failure::Usage(format!(
-                "this range is open at one end, and so has the rows of table {table}; give both --from and --to"
-            )));
-        }
-        // The database keeps its own keys whatever the range says.
-        let counted = range.of_users();
         if self.dry_run {
-            return self.try_out(database, counted).await;
+            return self.try_out(database, &range).await;
         }
         let mut count = 0;
-        match timeout(COUNTED_FOR, add_count(database, counted, &mut count)).await {
+        match timeout(COUNTED_FOR, add_count(database, &range, u64::MAX, &mut count)).await {
             Ok(Ok(())) => say(format_args!("removing {count} {}", self.unit())),
             _ if count > 0 => say(format_args!("removing at least {count} {}", self.unit())),
             // Damaged rows can still be deleted, and the deletion reports any other trouble.
@@ -126,9 +120,41 @@ impl DeleteArguments {
         Ok(submit(database, self.identity, &DeleteRange { range }, tell).await)
     }
 
-    async fn try_out(&self, database: &Plimsoll, range: KeyRange) -> Result<Answer, Failure> {
-        let mut count = 0;
-        add_count(database, range, &mut count).await.map_err(not_read)?;
+    /// Refuses a range that a typo or a forgotten flag may have made larger than was meant.
+    async fn check_range(&self, database: &Plimsoll, range: &KeyRange) -> Result<(), Failure> {
+        if range.start().as_bytes().is_empty() && range.end().is_none() {
+            let why = "an empty --prefix or --from would delete every key; to do that, pass --hex --from '' --to ffff \
+                       --with-tables";
+            return Err(Failure::Usage(why.to_owned()));
+        }
+        if !self.with_tables {
+            let found = table_within(database, range).await.map_err(|error| {
+                Failure::Failed(format!(
+                    "cannot check whether this range has rows of a table: {error}; nothing was deleted, so try again, \
+                     or pass --with-tables"
+                ))
+            })?;
+            if let Some(table) = found {
+                return Err(Failure::Usage(format!(
+                    "this range has rows of table {table}; narrow it, or pass --with-tables to delete those too, or \
+                     empty only that table with `plimsoll delete --table {table} --all`"
+                )));
+            }
+        }
+        if self.span.has_one_end() {
+            let count = count_keys(database, range, OPEN_RANGE_KEYS_MAX + 1).await;
+            if count.map_err(not_read)? > OPEN_RANGE_KEYS_MAX {
+                return Err(Failure::Usage(format!(
+                    "this range is open at one end, and has more than {OPEN_RANGE_KEYS_MAX} keys; give --prefix, or \
+                     both --from and --to (the first key is --from '', and all keys lie before --hex --to ffff)"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    async fn try_out(&self, database: &Plimsoll, range: &KeyRange) -> Result<Answer, Failure> {
+        let count = count_keys(database, range, u64::MAX).await.map_err(not_read)?;
         let text = format!("{count} {} would be removed\n", self.unit());
         Ok(Answer::new(text, json!({ "removable": count })))
     }
@@ -136,37 +162,6 @@ impl DeleteArguments {
     fn unit(&self) -> &'static str {
         if self.span.table.is_some() { "rows" } else { "keys" }
     }
-}
-
-/// Counts page by page, each at a snapshot of its own, since one would not outlast a large range.
-async fn add_count(database: &Plimsoll, mut range: KeyRange, count: &mut u64) -> Result<(), ReadError> {
-    const PAGE: usize = 10_000;
-    loop {
-        let snapshot = database.snapshot(ReadMode::Strict).await?;
-        let mut entries = snapshot.scan(Scan::forward(range.clone(), PAGE));
-        let mut last: Option<Key> = None;
-        while let Some((key, _)) = entries.next().await? {
-            *count += 1;
-            last = Some(key);
-        }
-        let Some(last) = last else { return Ok(()) };
-        range = range.beyond(&last, Direction::Forward);
-        if range.is_empty() {
-            return Ok(());
-        }
-    }
-}
-
-/// A registered table that has rows in `range`, as far as this client may know.
-async fn table_within(database: &Plimsoll, range: &KeyRange) -> Option<String> {
-    let all = Scan::forward(TABLES.all(), usize::MAX);
-    for (table, _) in database.rows(ReadMode::Strict, TABLES, all).await.ok()? {
-        let rows = range_of(&table).within(range);
-        if !rows.is_empty() && !database.scan(rows, 1).await.ok()?.is_empty() {
-            return Some(table);
-        }
-    }
-    None
 }
 
 fn not_read(error: ReadError) -> Failure {

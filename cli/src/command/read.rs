@@ -190,6 +190,11 @@ impl Bounds {
         let from = self.from.as_ref().map(key).transpose()?.unwrap_or_default();
         let to: Option<Key> = self.to.as_ref().map(key).transpose()?;
         Ok(match to {
+            Some(to) if to < from => {
+                return Err(format!(
+                    "--from {from} lies after --to {to}, so no key is between them; swap the two"
+                ));
+            }
             Some(to) => KeyRange::new(from, to),
             None => KeyRange::from(from),
         })

@@ -140,6 +140,11 @@ fn a_database_in_a_folder_is_used_again_and_what_it_holds_counts() {
     assert_eq!(other.status.code(), Some(1));
     let told = String::from_utf8_lossy(&other.stderr).into_owned();
     assert!(told.contains("holds a database of 3 replicas"), "{told}");
+
+    std::fs::remove_file(parent.path().join("data/.plimsoll-bench")).expect("the bench has marked its directory");
+    let foreign = plimsoll(&["bench", "--seconds", "1", "--folder", folder]);
+    assert_eq!(foreign.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&foreign.stderr).contains("files that no bench has made"));
 }
 
 #[test]

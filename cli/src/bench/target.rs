@@ -1,5 +1,6 @@
 //! The measured database.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use clap::ValueEnum;
 use plimsoll::Plimsoll;
 use plimsoll::Profile;
 use plimsoll::id::TransactionId;
-use plimsoll::key::Value;
+use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::query::{Query, ReadMode};
 use plimsoll::runtime::{ReadError, Rows, Snapshot, SubmitError};
 use plimsoll_core::groups::{Layout, Rule};
@@ -15,7 +16,14 @@ use plimsoll_core::transaction::{Settlement, ThunkId};
 use tempfile::TempDir;
 
 use crate::ask::access::{Place, credentials};
+use crate::ask::contents::{count_keys, everything, table_within};
 use crate::command::{Failure, say};
+
+/// The file by which the bench knows a data directory that it has made.
+const OWN_FOLDER: &str = ".plimsoll-bench";
+
+/// A cluster may have so many keys that are not the bench's, such as those of readiness probes.
+const OTHER_KEYS_MAX: u64 = 10;
 
 /// What a transaction has survived when it is answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -43,6 +51,8 @@ pub(crate) struct RemoteSettings {
     /// The folder of the client's credentials.
     pub(crate) credentials: PathBuf,
     pub(crate) nodes: Vec<Place>,
+    /// Whether the cluster may hold the data of users.
+    pub(crate) may_have_data: bool,
 }
 
 /// The database to measure.
@@ -84,6 +94,7 @@ impl Target {
             (Durability::None, _) => None,
             (Durability::Fsync, Some(folder)) => {
                 refuse_memory(folder)?;
+                refuse_foreign(folder)?;
                 Some(folder.clone())
             }
             (Durability::Fsync, None) => Some(scratch.insert(scratch_folder()?).path().to_owned()),
@@ -104,6 +115,10 @@ impl Target {
         }
         let opened = builder.open().await;
         let database = opened.map_err(|error| Failure::Failed(format!("the database cannot be opened: {error}")))?;
+        if let Some(folder) = &settings.folder {
+            let path = folder.join(OWN_FOLDER);
+            fs::write(&path, "").map_err(|error| Failure::Failed(format!("{}: {error}", path.display())))?;
+        }
         Ok(Self {
             database,
             replicas: settings.replicas,
@@ -123,6 +138,9 @@ impl Target {
         let database = cluster.open().await.map_err(|error| unreachable(error.to_string()))?;
         let members = database.members().await;
         let members = members.map_err(|error| unreachable(error.to_string()))?;
+        if !settings.may_have_data {
+            refuse_data(&database).await?;
+        }
         Ok(Self {
             database,
             replicas: members.members.len() as u32,
@@ -187,6 +205,60 @@ impl Target {
             }
         }
     }
+}
+
+/// Refuses a cluster that is in use, because the workloads leave their keys behind and write over
+/// whatever has the same ones.
+async fn refuse_data(database: &Plimsoll) -> Result<(), Failure> {
+    const REMEDY: &str = "use a new cluster, or pass --beside-data to write the bench's keys into this one";
+    match data_of_users(database).await {
+        Ok(None) => Ok(()),
+        Ok(Some(data)) => Err(Failure::Failed(format!("the cluster has {data}; {REMEDY}"))),
+        Err(error) => Err(Failure::Failed(format!(
+            "cannot check whether the cluster has data: {error}; {REMEDY}"
+        ))),
+    }
+}
+
+/// Says what the database has that no bench has written, if that is worth mentioning.
+async fn data_of_users(database: &Plimsoll) -> Result<Option<String>, ReadError> {
+    if let Some(table) = table_within(database, &everything()).await? {
+        return Ok(Some(format!("rows of table {table}")));
+    }
+    let mut others = Vec::new();
+    let mut start = Key::default();
+    for own in plimsoll_workload::written_ranges() {
+        others.push(KeyRange::new(start, own.start().clone()));
+        start = own.end().expect("a letter has a successor").clone();
+    }
+    others.push(KeyRange::from(start));
+    let mut count = 0;
+    for range in &others {
+        count += count_keys(database, range, OTHER_KEYS_MAX + 1).await?;
+        if count > OTHER_KEYS_MAX {
+            return Ok(Some(format!(
+                "more than {OTHER_KEYS_MAX} keys that no bench has written"
+            )));
+        }
+    }
+    Ok(None)
+}
+
+/// Refuses a directory that no bench has made. Merely opening a program's database with the bench's
+/// thunks would change it, so this looks only at the files.
+fn refuse_foreign(folder: &Path) -> Result<(), Failure> {
+    let mut names = fs::read_dir(folder).into_iter().flatten().flatten();
+    let has_files = names.any(|entry| {
+        let name = entry.file_name();
+        name != "lost+found" && !name.as_encoded_bytes().starts_with(b".")
+    });
+    if !has_files || folder.join(OWN_FOLDER).exists() {
+        return Ok(());
+    }
+    Err(Failure::Usage(format!(
+        "--folder {} has files that no bench has made; name a new or empty directory",
+        folder.display()
+    )))
 }
 
 /// Makes a new folder on a real disk.

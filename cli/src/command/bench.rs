@@ -91,6 +91,10 @@ pub(crate) struct BenchArguments {
         value_delimiter = ','
     )]
     nodes: Vec<Place>,
+    /// Load that cluster although it has other data. The bench writes keys that begin with c, q, r
+    /// or x and two zero bytes, and leaves them there.
+    #[arg(long, requires = "cluster")]
+    beside_data: bool,
     /// How durable a transaction is when it is acknowledged. `fsync`: synced to disk by a majority
     /// of the replicas. `none`: only in the memory of a majority; no file is written.
     #[arg(long, value_enum, default_value_t = Durability::Fsync)]
@@ -110,7 +114,7 @@ pub(crate) struct BenchArguments {
     /// nothing. Default: a closed loop.
     #[arg(long, value_name = "R", value_parser = rate)]
     rate: Option<f64>,
-    /// The data directory. It is kept afterwards, and an existing database is reused. Default: a
+    /// The data directory. It is kept afterwards, and a later bench may reuse it. Default: a
     /// temporary directory on a real disk (in the system's temporary directory, /var/tmp or the
     /// current directory).
     #[arg(long, value_name = "PATH")]
@@ -291,6 +295,7 @@ fn plan(arguments: &BenchArguments) -> Result<Plan, Failure> {
             Some(credentials) => Where::There(RemoteSettings {
                 credentials: credentials.clone(),
                 nodes: arguments.nodes.clone(),
+                may_have_data: arguments.beside_data,
             }),
             None => Where::Here(EmbeddedSettings {
                 replicas: arguments.replicas,

@@ -40,7 +40,7 @@ pub use config::{
     Arrivals, CounterMode, Data, Distribution, FurtherWorkload, REGISTER_BYTES, WorkloadConfig, WorkloadKind,
 };
 use random::Stream;
-pub use stored::{counter_of, counter_range, ranges_of};
+pub use stored::{counter_of, counter_range, ranges_of, written_ranges};
 pub use thunks::{SetCounters, registry, registry_for};
 pub use versions::{ListCode, in_second_version};
 

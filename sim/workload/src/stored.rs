@@ -62,6 +62,12 @@ pub fn ranges_of(numbers: std::ops::Range<u64>) -> [KeyRange; 3] {
     [REGISTER, LIST, COUNTER].map(|kind| KeyRange::new(key(kind, numbers.start), key(kind, numbers.end)))
 }
 
+/// The ranges of all keys that the workloads of the bench write, ascending. Their numbers are too
+/// small to reach the highest two of their eight bytes.
+pub fn written_ranges() -> [KeyRange; 5] {
+    [COUNTER, LIST, ITEM, REGISTER, INDEX].map(|kind| KeyRange::prefix(Key::new(vec![kind, 0, 0])))
+}
+
 /// The range of all counters.
 pub fn counter_range() -> KeyRange {
     KeyRange::prefix(Key::new(vec![COUNTER]))

@@ -6,7 +6,7 @@
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
 
-use crate::support::{Cluster, PROGRAM, plimsoll, refused};
+use crate::support::{Cluster, PROGRAM, plimsoll, refused, succeeded};
 use plimsoll::key::{Key, KeyRange, Value as PlimsollValue};
 use plimsoll::thunk::Put;
 use serde_json::{Value, json};
@@ -264,6 +264,62 @@ async fn a_transaction_is_read_from_standard_input() {
         assert!(told.contains(expected), "{told}");
     }
     assert_eq!(cluster.asked(&[1], &["get", "b"]).await, "2\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_reverts_nothing_without_overwrite_and_an_empty_one_fails() {
+    let cluster = one_node().await;
+    let run = async |arguments: &[&str]| cluster.asked(&[1], arguments).await;
+    assert!(refused(&with_input(&cluster, &["import"], ""), 1).contains("it has no rows"));
+    succeeded(&with_input(&cluster, &["import", "--partial"], ""));
+
+    run(&["txn", "put", "a", "1", "put", "b", "1"]).await;
+    let exported = run(&["export"]).await;
+    run(&["txn", "delete", "a", "put", "b", "2"]).await;
+    let told = refused(&with_input(&cluster, &["import"], &exported), 1);
+    assert!(told.contains("1 keys of the export exist with other values"), "{told}");
+    assert_eq!(
+        succeeded(&with_input(
+            &cluster,
+            &["import", "--overwrite", "--dry-run"],
+            &exported
+        )),
+        "2 rows would be written, 1 of them over other values\n"
+    );
+    assert_eq!(run(&["scan"]).await, "b\t2\n");
+    let overwritten = with_input(&cluster, &["import", "--overwrite"], &exported);
+    assert!(refused(&overwritten, 0).contains("replacing 1 values"));
+    assert_eq!(run(&["export"]).await, exported);
+
+    // An interrupted import leaves a part of its rows.
+    run(&["delete", "b"]).await;
+    succeeded(&with_input(&cluster, &["import"], &exported));
+    assert_eq!(run(&["export"]).await, exported);
+    succeeded(&with_input(&cluster, &["import"], r#"{"key": "b", "value": "3"}"#));
+    assert_eq!(run(&["get", "b"]).await, "3\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slip_in_a_range_or_a_bench_leaves_the_keys_of_users_alone() {
+    let cluster = one_node().await;
+    let rows = (0..11).map(|number| format!("{}\n", json!({ "key": format!("user/{number}"), "value": "1" })));
+    succeeded(&with_input(&cluster, &["import"], &String::from_iter(rows)));
+    for (arguments, cause) in [
+        (&["delete", "--from", "tmp/"][..], "open at one end"),
+        (&["delete", "--to", "v"], "open at one end"),
+        (&["delete", "--from", "v", "--to", "u"], "swap the two"),
+        (&["export", "--from", "v", "--to", "u"], "swap the two"),
+    ] {
+        let told = refused(&cluster.ask(&[1], arguments).await, 2);
+        assert!(told.contains(cause), "{told}");
+    }
+    let bench = ["bench", "--seconds", "0.2", "--warm-up", "0", "--keys", "20"];
+    assert!(refused(&with_input(&cluster, &bench, ""), 1).contains("--beside-data"));
+    assert_eq!(cluster.asked(&[1], &["scan"]).await.lines().count(), 11);
+
+    succeeded(&with_input(&cluster, &[&bench[..], &["--beside-data"]].concat(), ""));
+    cluster.asked(&[1], &["delete", "--from", "user/9"]).await;
+    succeeded(&with_input(&cluster, &bench, ""));
 }
 
 #[tokio::test(flavor = "multi_thread")]

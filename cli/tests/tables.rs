@@ -221,15 +221,42 @@ async fn an_import_mixes_no_rows_into_an_indexed_table_and_fills_one_that_was_cl
     let clear = ["delete", "--table", "orders", "--all", "--dry-run"];
     assert_eq!(run(&clear).await, "1 rows would be removed\n");
     assert_eq!(
-        run(&["delete", "--prefix", "orders", "--dry-run"]).await,
+        run(&["delete", "--prefix", "orders", "--with-tables", "--dry-run"]).await,
         "2 keys would be removed\n"
     );
-    assert!(refused(&cluster.ask(&[1], &["delete", "--from", "a"]).await, 2).contains("rows of table orders"));
+    for range in [
+        &["--from", "a"][..],
+        &["--prefix", "order"],
+        &["--from", "a", "--to", "p"],
+    ] {
+        let told = refused(&cluster.ask(&[1], &[&["delete"], range].concat()).await, 2);
+        assert!(told.contains("rows of table orders"), "{told}");
+    }
+    let (credentials, node) = (cluster.credentials("client"), format!("1={}", cluster.address(1)));
+    let bench = plimsoll(&["bench", "--cluster", credentials.to_str().unwrap(), "--node", &node]);
+    assert!(refused(&bench, 1).contains("rows of table orders"));
     assert!(refused(&cluster.ask(&[1], &["watch", "--table", "order"]).await, 1).contains("no table"));
     assert_is_in("Rome").await;
     assert!(refused(&cluster.ask(&[1], &clear[..4]).await, 0).contains("removing 1 rows"));
     run(&["import", &files[1]]).await;
     assert_is_in("Oslo").await;
+
+    let only_rows = cluster.folder().join("only-rows.jsonl");
+    std::fs::write(
+        &only_rows,
+        run(&["export", "--hex", "--prefix", "6f726465727300"]).await,
+    )
+    .unwrap();
+    run(&clear[..4]).await;
+    let told = refused(&cluster.ask(&[1], &["import", only_rows.to_str().unwrap()]).await, 1);
+    assert!(told.contains("table orders now disagrees with its indexes"), "{told}");
+    run(&["import", &files[1]]).await;
+    assert_is_in("Oslo").await;
+
+    run(&["put", "newer", "1"]).await;
+    let told = refused(&cluster.ask(&[1], &["import", &files[1]]).await, 1);
+    assert!(told.contains("would replace the catalog"), "{told}");
+    run(&["import", &files[1], "--overwrite"]).await;
 }
 
 #[thunk]

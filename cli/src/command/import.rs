@@ -1,47 +1,42 @@
 //! `import`: writes the keys and values in lines of JSON.
 
+mod batches;
+mod comparison;
 mod indexed;
 
-use std::collections::BTreeMap;
-use std::io::{self, Read};
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
-use std::thread;
 
 use clap::Args;
-use plimsoll::Plimsoll;
-use plimsoll::key::{Key, Value};
-use plimsoll_core::groups::{GroupId, GroupMap};
+use plimsoll::key::Value;
+use plimsoll::runtime::ReadError;
+use plimsoll::{Plimsoll, Refusal};
 use plimsoll_core::thunk::administer::Administer;
 use plimsoll_core::thunk::protected::is_protected;
-use plimsoll_engine::engine::restores::IMPORTING;
-
-use plimsoll::Refusal;
-use plimsoll::internal::text::{Lines, content};
-use plimsoll::runtime::ReadError;
 use plimsoll_core::thunk::{Put, Restoring};
+use plimsoll_engine::engine::restores::IMPORTING;
 use serde_json::json;
-use tokio::sync::mpsc::{Receiver, channel};
 use tokio::task::JoinSet;
 
-use self::indexed::IndexedTables;
-use super::export::Row;
-use super::{Answer, Failure};
+use self::batches::{Batch, Batches};
+use self::comparison::{Comparison, Spool};
+use self::indexed::{IndexedTables, Tally};
+use super::{Answer, Failure, say};
 use crate::ask::Ask;
 use crate::ask::access::Access;
+use crate::ask::contents::{count_keys, everything};
 use crate::ask::input::Input;
 
 const ABOUT: &str = "\
 The input has the format of `plimsoll export`. Up to 100 lines are written per transaction, and
 several transactions run concurrently, so a key that appears twice may get either value. At a bad
-line the import stops, after writing all rows above it. If the import is interrupted, run it again;
-existing values are overwritten. A table with indexes must be empty, or have these very rows. The
-catalog and the jobs of an export are written last, and only if every line is good. No job runs
-while those or an indexed table are written.";
+line the import stops, after writing all rows above it. If the import is interrupted, run it again.
 
-/// How much one transaction writes.
-const ROWS_MAX: usize = 100;
-const BYTES_MAX: usize = 256 << 10;
+Unless the database is empty, an export is first compared with it, and needs --overwrite if they
+conflict. Lines without the marks of an export are written like `plimsoll put`.
+
+A table with indexes must be empty, or have these very rows. The catalog and the jobs of an export
+are written last, and only if every line is good. No job runs while those or an indexed table are
+written.";
 
 /// How many transactions run at a time.
 const TRANSACTIONS: usize = 16;
@@ -53,15 +48,19 @@ pub(crate) struct ImportArguments {
     /// The file to read; `-` is standard input.
     #[arg(value_name = "FILE", default_value = "-")]
     file: PathBuf,
-    /// Accept a part of an export: one that lacks its first or its last line.
+    /// Accept a part of an export: one that lacks its first or its last line, or is empty.
     #[arg(long)]
     partial: bool,
+    /// Write an export although the database has other values for its keys, or has other keys while
+    /// the export has a catalog or jobs. Jobs and actions that have run since then run again.
+    #[arg(long)]
+    overwrite: bool,
+    /// Only check the input, and count its rows and the values that they would replace.
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     access: Access,
 }
-
-/// The rows of one transaction.
-type Batch = Vec<(Key, Value)>;
 
 impl Ask for ImportArguments {
     fn access(&self) -> &Access {
@@ -69,28 +68,101 @@ impl Ask for ImportArguments {
     }
 
     async fn ask(&self, database: &Plimsoll) -> Result<Answer, Failure> {
-        let Input { name, source } = Input::open(&self.file)?;
-        let mut marker = Marker::read(database).await.map_err(Failure::Failed)?;
+        let input = Input::open(&self.file)?;
+        let marker = Marker::read(database).await.map_err(Failure::Failed)?;
         let indexed = IndexedTables::read(database, marker.is_set).await;
         let indexed = indexed.map_err(|error| Failure::Failed(error.to_string()))?;
-        let map = Arc::new(OnceLock::new());
-        let mut batches = batches(source, Arc::clone(&map), self.partial);
+        let mut batches = self.batches(database, input).await;
+        let is_export = batches.is_export();
+        if self.dry_run {
+            let Comparison { rows, differing, .. } = self.compare(database, &indexed, &mut batches, None).await?;
+            return Ok(Answer::new(
+                format!("{rows} rows would be written, {differing} of them over other values\n"),
+                json!({ "writable": rows, "differing": differing }),
+            ));
+        }
+        if is_export && may_have_data(database).await? {
+            let input = self.compare_and_reopen(database, &indexed, batches).await?;
+            batches = self.batches(database, input).await;
+        }
+        self.write_all(database, marker, &indexed, batches, is_export).await
+    }
+}
+
+impl ImportArguments {
+    async fn batches(&self, database: &Plimsoll, input: Input) -> Batches {
+        // The handle knows the groups, since it has had an answer.
+        let map = database.layout().map(|layout| layout.map().clone());
+        Batches::begin(input, map, self.partial).await
+    }
+
+    /// Reads the whole input, and fails if it may not be written.
+    async fn compare(
+        &self,
+        database: &Plimsoll,
+        indexed: &IndexedTables,
+        batches: &mut Batches,
+        copy: Option<&mut Spool>,
+    ) -> Result<Comparison, Failure> {
+        let refused = |why| Failure::Failed(format!("{why}; nothing was written"));
+        let is_guarded = batches.is_export() && !self.overwrite;
+        let comparison = Comparison::of(database, indexed, batches, copy)
+            .await
+            .map_err(refused)?;
+        if is_guarded {
+            comparison.check_unchanged(database).await.map_err(refused)?;
+        }
+        Ok(comparison)
+    }
+
+    /// The same, and returns the input from its start.
+    async fn compare_and_reopen(
+        &self,
+        database: &Plimsoll,
+        indexed: &IndexedTables,
+        mut batches: Batches,
+    ) -> Result<Input, Failure> {
+        // `/dev/stdin` may name a file too, but on some systems it is reopened at its end.
+        let can_reopen = self.file.as_os_str() != "-" && self.file.is_file() && !self.file.starts_with("/dev");
+        let mut copy = match can_reopen {
+            true => None,
+            false => Some(Spool::new().map_err(Failure::Failed)?),
+        };
+        let comparison = self.compare(database, indexed, &mut batches, copy.as_mut()).await?;
+        if comparison.differing > 0 {
+            say(format_args!("replacing {} values", comparison.differing));
+        }
+        let Some(copy) = copy else {
+            return Input::open(&self.file);
+        };
+        Ok(Input {
+            name: "the copy of the input".to_owned(),
+            source: Box::new(copy.rewound().map_err(Failure::Failed)?),
+        })
+    }
+
+    async fn write_all(
+        &self,
+        database: &Plimsoll,
+        mut marker: Marker,
+        indexed: &IndexedTables,
+        mut batches: Batches,
+        is_export: bool,
+    ) -> Result<Answer, Failure> {
+        let mut tally = Tally::default();
         let (mut under_way, mut written, mut failed) = (JoinSet::new(), 0, 0);
         let (mut is_reading, mut problem, mut protected) = (true, None, Vec::new());
         // After a problem the transactions under way are still awaited, so that the count is right.
         while is_reading || !under_way.is_empty() {
-            // The handle knows the groups from its first answer on.
-            if let Some(layout) = database.layout() {
-                map.get_or_init(|| layout.map().clone());
-            }
             tokio::select! {
-                batch = batches.recv(), if is_reading && under_way.len() < TRANSACTIONS => match batch {
+                batch = batches.next(), if is_reading && under_way.len() < TRANSACTIONS => match batch {
                     Some(Ok(mut entries)) => {
                         let own: Batch = entries.extract_if(.., |(key, _)| is_protected(key)).collect();
                         protected.extend((!own.is_empty()).then_some(own));
+                        tally.add(&entries);
                         let count = entries.len();
                         let of_tables = entries.extract_if(.., |(key, _)| indexed.has(key)).collect();
-                        match marker.prepare(database, &indexed, of_tables).await {
+                        match marker.prepare(database, indexed, of_tables).await {
                             Ok(of_tables) => {
                                 let database = database.clone();
                                 under_way.spawn(async move { (count, write(&database, entries, of_tables).await.err()) });
@@ -98,7 +170,7 @@ impl Ask for ImportArguments {
                             Err(why) => (is_reading, problem) = (false, Some(why)),
                         }
                     }
-                    Some(Err(why)) => (is_reading, problem) = (false, Some(format!("{name}: {why}"))),
+                    Some(Err(why)) => (is_reading, problem) = (false, Some(why)),
                     None => is_reading = false,
                 },
                 Some(done) = under_way.join_next() => match done.map_err(|error| Failure::Failed(error.to_string()))? {
@@ -113,7 +185,17 @@ impl Ask for ImportArguments {
             }
         }
         if problem.is_none() {
-            problem = marker.finish(database, protected, &mut written).await.err();
+            // An export of an earlier release has no marks, and its rows may not list their index
+            // entries. It is whole if it has its catalog, which comes last.
+            let is_old_and_whole = !is_export && !self.partial && !protected.is_empty();
+            let finishing = async {
+                marker.load_protected(database, protected, &mut written).await?;
+                if !is_old_and_whole {
+                    tally.check_indexes(database, self.partial).await?;
+                }
+                marker.remove(database).await
+            };
+            problem = finishing.await.err();
         }
         if let Some(why) = problem.as_mut().filter(|_| marker.is_set) {
             why.push_str("; jobs may stay paused until an import succeeds");
@@ -128,6 +210,15 @@ impl Ask for ImportArguments {
                 "{why}; {written} rows are written, and {failed} more were submitted but not confirmed"
             ))),
         }
+    }
+}
+
+/// Whether the database has a key of a user, or this client cannot tell.
+async fn may_have_data(database: &Plimsoll) -> Result<bool, Failure> {
+    match count_keys(database, &everything(), 1).await {
+        Ok(count) => Ok(count > 0),
+        Err(ReadError::Refused(Refusal::OutOfScope { .. })) => Ok(true),
+        Err(error) => Err(Failure::Failed(error.to_string())),
     }
 }
 
@@ -189,84 +280,27 @@ impl Marker {
         Ok(missing)
     }
 
-    /// Writes the catalog and the schedule, which must not see a part of the rows, and removes the
-    /// marker.
-    async fn finish(&mut self, database: &Plimsoll, batches: Vec<Batch>, written: &mut usize) -> Result<(), String> {
+    /// Writes the catalog and the schedule, which must not see a part of the rows.
+    async fn load_protected(
+        &mut self,
+        database: &Plimsoll,
+        batches: Vec<Batch>,
+        written: &mut usize,
+    ) -> Result<(), String> {
         for entries in batches {
             self.set(database).await?;
             let count = entries.len();
             load(database, entries).await?;
             *written += count;
         }
+        Ok(())
+    }
+
+    async fn remove(&self, database: &Plimsoll) -> Result<(), String> {
         if self.is_set {
             let removal = Administer::Load(vec![(Restoring::UNFINISHED.into(), None)]);
             database.submit(&removal).await.map_err(|error| error.to_string())?;
         }
         Ok(())
     }
-}
-
-/// The rows of the input, up to its first problem. They come from a thread of their own, because
-/// waiting for input must not keep the calls from their answers. Once `map` is set, each batch has
-/// the rows of one group, since every group that owns one of them would log them all.
-#[allow(clippy::disallowed_methods, reason = "a command may have threads")]
-fn batches(
-    source: impl Read + Send + 'static,
-    map: Arc<OnceLock<GroupMap>>,
-    may_be_partial: bool,
-) -> Receiver<Result<Batch, String>> {
-    let (batches, coming) = channel(1);
-    thread::spawn(move || {
-        let mut open = BTreeMap::<GroupId, (Batch, usize)>::new();
-        let mut problem = None;
-        // Several exports may have been joined, or their lines sorted.
-        let mut unended = 0_i64;
-        for (number, line) in (1..).zip(Lines::new(source)) {
-            match row(number, line) {
-                Ok(None) => {}
-                Ok(Some(Row {
-                    key,
-                    value,
-                    first,
-                    last,
-                })) => {
-                    unended += i64::from(first) - i64::from(last);
-                    let owner = map.get().map_or(GroupId::FIRST, |map| map.owner(&key));
-                    let (batch, bytes) = open.entry(owner).or_default();
-                    *bytes += key.as_bytes().len() + value.as_bytes().len();
-                    batch.push((key, value));
-                    if batch.len() >= ROWS_MAX || *bytes >= BYTES_MAX {
-                        batches.blocking_send(Ok(open.remove(&owner)?.0)).ok()?;
-                    }
-                }
-                Err(why) => {
-                    problem = Some(why);
-                    break;
-                }
-            }
-        }
-        for (batch, _) in open.into_values() {
-            batches.blocking_send(Ok(batch)).ok()?;
-        }
-        if problem.is_none() && unended != 0 && !may_be_partial {
-            let end = if unended > 0 { "last" } else { "first" };
-            problem = Some(format!(
-                "the {end} line of the export is missing, so it is incomplete; export it again, or pass --partial"
-            ));
-        }
-        batches.blocking_send(Err(problem?)).ok()
-    });
-    coming
-}
-
-/// The row on a line; `None` for a blank line or a comment.
-fn row(number: u64, line: io::Result<String>) -> Result<Option<Row>, String> {
-    const FORM: &str = r#"each line must be one JSON object, such as {"key": "a", "value": "1"}"#;
-    let line = line.map_err(|error| error.to_string())?;
-    let Some(line) = content(&line) else { return Ok(None) };
-    serde_json::from_str(line).map(Some).map_err(|error| {
-        // The parser has seen only this line, and so calls it line 1.
-        let why = error.to_string().replace(" at line 1 column ", " at column ");
-        format!("line {number}: {why}; {FORM}")
-    })
 }

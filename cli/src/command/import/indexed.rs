@@ -1,15 +1,17 @@
-//! Keeps an import from mixing its rows and index entries with those that a table has already.
+//! Keeps an import from mixing its rows and index entries with those that a table has already,
+//! and from leaving a table with only a part of them.
 //!
 //! An export lists rows and entries apart, so they agree only if nothing else is among them.
 
 use std::collections::BTreeMap;
 
+use plimsoll::Plimsoll;
 use plimsoll::key::{Key, Value};
-use plimsoll::query::{Query, ReadMode, Scan};
+use plimsoll::query::{Query, ReadMode};
 use plimsoll::runtime::ReadError;
-use plimsoll::table::catalog::TABLES;
-use plimsoll::{Plimsoll, Refusal};
 use plimsoll_core::table::{name_in, range_of};
+
+use crate::ask::contents::registered_tables;
 
 /// The indexed tables of the database, as they were when the import began.
 pub(super) struct IndexedTables {
@@ -26,12 +28,9 @@ struct Owner {
 
 impl IndexedTables {
     pub(super) async fn read(database: &Plimsoll, is_resumed: bool) -> Result<Self, ReadError> {
-        let all = Scan::forward(TABLES.all(), usize::MAX);
-        let tables = match database.rows(ReadMode::Strict, TABLES, all).await {
-            // The database refuses whatever this client then writes to an indexed table.
-            Err(ReadError::Refused(Refusal::OutOfScope { .. })) => Vec::new(),
-            tables => tables?,
-        };
+        // If the catalog is hidden from this client, the database refuses whatever it then writes to
+        // an indexed table.
+        let tables = registered_tables(database).await?;
         let mut owners = BTreeMap::<String, Owner>::new();
         for (table, state) in tables.into_iter().filter(|(_, state)| !state.indexes.is_empty()) {
             let has_rows = !database.scan(range_of(&table), 1).await?.is_empty();
@@ -71,18 +70,73 @@ impl IndexedTables {
         let found = database.read(ReadMode::Strict, keys).await;
         let found = found.map_err(|error| error.to_string())?.answer.keys;
         for ((key, value), stored) in to_compare.into_iter().zip(found) {
-            match stored {
-                Some(stored) if stored.value == value => {}
-                None if self.is_resumed => missing.push((key, value)),
-                _ => {
-                    let table = &self.owner(&key).expect("it has rows").table;
-                    return Err(format!(
-                        "table {table} has indexes and is not empty, and the input differs from it at {key}; import \
-                         into a new database, or empty the table first with `plimsoll delete --table {table} --all`"
-                    ));
-                }
+            let stored = stored.map(|stored| stored.value);
+            self.check(&key, &value, stored.as_ref())?;
+            if stored.is_none() {
+                missing.push((key, value));
             }
         }
         Ok(missing)
+    }
+
+    /// Fails if writing `value` over `stored` would change a table that had rows of its own.
+    pub(super) fn check(&self, key: &Key, value: &Value, stored: Option<&Value>) -> Result<(), String> {
+        let Some(Owner { table, has_rows: true }) = self.owner(key) else {
+            return Ok(());
+        };
+        if stored.map_or(self.is_resumed, |stored| stored == value) {
+            return Ok(());
+        }
+        Err(format!(
+            "table {table} has indexes and is not empty, and the input differs from it at {key}; import into a new \
+             database, or empty the table first with `plimsoll delete --table {table} --all`"
+        ))
+    }
+}
+
+/// How many keys the input has of each table and index, by name.
+#[derive(Default)]
+pub(super) struct Tally(BTreeMap<String, u64>);
+
+impl Tally {
+    pub(super) fn add(&mut self, rows: &[(Key, Value)]) {
+        for name in rows.iter().filter_map(|(key, _)| name_in(key.as_bytes())) {
+            match self.0.get_mut(name) {
+                Some(count) => *count += 1,
+                None => drop(self.0.insert(name.to_owned(), 1)),
+            }
+        }
+    }
+
+    fn count(&self, name: &str) -> u64 {
+        self.0.get(name).copied().unwrap_or(0)
+    }
+
+    /// Fails if a table of the input now disagrees with its indexes. Checking reads the whole table,
+    /// so it is spared where a complete input has had one entry of each index for each row.
+    pub(super) async fn check_indexes(&self, database: &Plimsoll, may_be_partial: bool) -> Result<(), String> {
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        for (table, state) in registered_tables(database).await.map_err(|error| error.to_string())? {
+            // An index that is being built, or has failed, lacks entries anyway.
+            if state.indexes.is_empty() || state.indexes.iter().any(|index| !index.is_ready) {
+                continue;
+            }
+            let rows = self.count(&table);
+            let is_even = state.indexes.iter().all(|index| self.count(&index.name) == rows);
+            if is_even && (rows == 0 || !may_be_partial) {
+                continue;
+            }
+            let check = database.check_indexes(&table).await;
+            let faults = check.map_err(|error| error.to_string())?.faults;
+            if faults > 0 {
+                return Err(format!(
+                    "table {table} now disagrees with its indexes in {faults} places, because the input lacks some of \
+                     its rows or index entries; import the whole export to add them"
+                ));
+            }
+        }
+        Ok(())
     }
 }

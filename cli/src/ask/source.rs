@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use plimsoll::Plimsoll;
-use plimsoll::runtime::OpenError;
+use plimsoll::runtime::{OpenError, Rebuilt};
 use plimsoll::thunk::Registry;
 
 use super::access::{Access, Place};
@@ -39,6 +39,10 @@ pub(crate) struct Source {
     /// not changed. TMPDIR needs space for two copies of the data.
     #[arg(long, value_name = "DIR", group = "stopped")]
     pub(crate) folder: Option<PathBuf>,
+    /// With --folder, go on although its log cannot be replayed to the end, so that acknowledged
+    /// transactions may be missing.
+    #[arg(long, requires = "folder")]
+    accept_loss: bool,
 }
 
 impl Source {
@@ -59,11 +63,16 @@ impl Source {
         let failed = |error: OpenError| Failure::Failed(error.to_string());
         let copy = tempfile::tempdir()
             .map_err(|error| Failure::Failed(format!("cannot create a temporary directory: {error}")))?;
+        // One directory of a cluster is never a majority, so that alone is no reason to fail.
         let rebuilt = Plimsoll::rebuild([folder])
             .registry(thunks.clone())
             .accept_loss()
             .into_embedded(copy.path(), 1);
-        warn_of_missing(&rebuilt.map_err(failed)?);
+        let rebuilt = rebuilt.map_err(failed)?;
+        if !self.accept_loss {
+            check_replay(&rebuilt)?;
+        }
+        warn_of_missing(&rebuilt);
         on_runtime(async {
             let opening = Plimsoll::builder()
                 .folder(copy.path())
@@ -76,4 +85,17 @@ impl Source {
             done
         })
     }
+}
+
+/// Fails unless the copy has every transaction of the directory's log, whole.
+fn check_replay(rebuilt: &Rebuilt) -> Result<(), Failure> {
+    let loss = match (&rebuilt.cut_short, rebuilt.torn.first()) {
+        (Some(why), _) => format!("{why}, so {} later transactions would be left out", rebuilt.left_out),
+        (None, Some(id)) => format!("transaction {id} may be torn between groups"),
+        (None, None) => return Ok(()),
+    };
+    Err(Failure::Failed(format!(
+        "{loss}; use the executable that last ran in this directory, or the directory of another member, or pass \
+         --accept-loss to read what is left"
+    )))
 }

@@ -299,6 +299,23 @@ fn certificates_end_and_are_shown_renewed_and_revoked() {
 }
 
 #[test]
+fn no_revocation_is_lost_and_a_short_name_is_no_serial_number() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+    succeeded(&plimsoll(&["certs", "all", "--nodes", "1", "--out", &path("")]));
+    let certs = |command, whose: &str| plimsoll(&["certs", command, whose, "--authority", &path("authority")]);
+    assert!(refused(&certs("revoke", "db01"), 1).contains("serial=db01"));
+    fs::write(path("authority/revoked.txt"), "aa01").unwrap();
+    succeeded(&certs("revoke", "serial=db01"));
+    for command in ["trust", "renew"] {
+        fs::write(path("node-1/revoked.txt"), "4a:0f a stolen laptop\nAA01").unwrap();
+        succeeded(&certs(command, &path("node-1")));
+        let list = fs::read_to_string(path("node-1/revoked.txt")).unwrap();
+        assert_eq!(list, "aa01\ndb01\n4a:0f a stolen laptop\n");
+    }
+}
+
+#[test]
 fn an_authority_takes_the_place_of_another() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();

@@ -151,7 +151,8 @@ enum What {
         #[arg(long, value_name = "DIR")]
         authority: PathBuf,
     },
-    /// Copy the currently trusted authorities and the revocation list into credentials directories.
+    /// Copy the currently trusted authorities into credentials directories, and add the revocation list
+    /// to theirs.
     Trust {
         /// Credentials directories.
         #[arg(value_name = "DIR", required = true)]

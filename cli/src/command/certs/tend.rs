@@ -85,19 +85,21 @@ pub(super) fn renew(folders: &[PathBuf], authority: &Path, hosts: &Hosts, ends: 
     let authority = hosts.of(authority)?;
     // All certificates are signed before the first file is changed.
     let mut renewed = Vec::new();
+    let mut lists = Vec::new();
     for folder in folders {
         let path = folder.join(CERTIFICATE);
         let old = text::read(&path).map_err(|error| unreadable(&path, &error))?;
         let new = authority.renew(&old, Some(ends));
+        lists.push(revoked_with(folder, &trusted)?);
         renewed.push((
             path,
             new.map_err(|error| Failure::Failed(format!("{}: {error}", folder.display())))?,
         ));
     }
-    for (folder, (path, certificate)) in folders.iter().zip(&renewed) {
+    for ((folder, (path, certificate)), list) in folders.iter().zip(&renewed).zip(&lists) {
         // The trusted authorities come first. A node that reads the folder in between has its old
         // certificate, and the authority of that is still among them.
-        write_trusted(folder, &trusted)?;
+        write_trusted(folder, &trusted.authorities, list)?;
         replace(path, certificate)?;
     }
     show(folders)
@@ -107,13 +109,17 @@ pub(super) fn renew(folders: &[PathBuf], authority: &Path, hosts: &Hosts, ends: 
 /// folder.
 pub(super) fn trust(folders: &[PathBuf], authority: &Path) -> Result<Answer, Failure> {
     let Kept { authority, trusted } = Kept::read(authority)?;
+    let mut lists = Vec::new();
     for folder in folders {
         // An HTTPS client has only the file of authorities.
         if folder.join(CERTIFICATE).exists() || !folder.join(AUTHORITY).exists() {
             check_cluster(folder, &certificate(folder)?, &authority)?;
         }
+        lists.push(revoked_with(folder, &trusted)?);
     }
-    folders.iter().try_for_each(|folder| write_trusted(folder, &trusted))?;
+    for (folder, list) in folders.iter().zip(&lists) {
+        write_trusted(folder, &trusted.authorities, list)?;
+    }
     let folders: Vec<String> = folders.iter().map(|folder| folder.display().to_string()).collect();
     let text = folders.iter().map(|folder| format!("{folder}\n")).collect::<String>();
     Ok(Answer::new(text, json!({ "folders": folders })))
@@ -132,12 +138,50 @@ fn check_cluster(folder: &Path, found: &Certificate, authority: &Authority) -> R
     )))
 }
 
-fn write_trusted(folder: &Path, trusted: &Trusted) -> Result<(), Failure> {
-    replace(&folder.join(AUTHORITY), &trusted.authorities)?;
-    match trusted.revoked.is_empty() {
-        true => Ok(()),
-        false => replace(&folder.join(REVOKED), &trusted.revoked),
+/// The authority's list of revoked certificates, followed by the lines that only the folder's list
+/// has. Those were added by hand or by another authority, and dropping them would let somebody back in.
+fn revoked_with(folder: &Path, trusted: &Trusted) -> Result<String, Failure> {
+    let (own, _) = revoked(folder)?;
+    let mut list = trusted.revoked.clone();
+    let mut listed = Serial::list(&list).map_err(Failure::Failed)?;
+    for (_, line) in text::entries(&own) {
+        for serial in Serial::list(line).map_err(Failure::Failed)? {
+            if listed.insert(serial) {
+                add_line(&mut list, line);
+            }
+        }
     }
+    Ok(list)
+}
+
+/// An editor may have left the last line open, and what followed on it would count as its remark.
+fn add_line(list: &mut String, line: &str) {
+    if !list.is_empty() && !list.ends_with('\n') {
+        list.push('\n');
+    }
+    list.push_str(line);
+    list.push('\n');
+}
+
+fn write_trusted(folder: &Path, authorities: &str, revoked: &str) -> Result<(), Failure> {
+    replace(&folder.join(AUTHORITY), authorities)?;
+    match revoked.is_empty() {
+        true => Ok(()),
+        false => replace(&folder.join(REVOKED), revoked),
+    }
+}
+
+/// Parses what is no directory as a serial number. A short word such as `db01` is more likely the
+/// name of a directory that lies elsewhere, since authorities draw at least 64 bits.
+fn serial_of(who: &str) -> Result<Serial, Failure> {
+    const DIGITS_MIN: usize = 16;
+    if who.len() < DIGITS_MIN && who.len().is_multiple_of(2) && who.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+        return Err(Failure::Failed(format!(
+            "{who}: no such directory; give its path, or write `serial={who}` if it is a serial number"
+        )));
+    }
+    who.parse()
+        .map_err(|error| Failure::Failed(format!("no such directory, and {error}")))
 }
 
 /// Adds certificates to the list in the authority's folder. `whose` has folders of credentials, or
@@ -160,15 +204,13 @@ pub(super) fn revoke(whose: &[String], authority: &Path) -> Result<Answer, Failu
                 (found.serial.clone(), format!("{} {caller}", found.serial))
             }
             false => {
-                let serial: Serial = who
-                    .parse()
-                    .map_err(|error| Failure::Failed(format!("no such directory, and {error}")))?;
+                let serial = serial_of(who)?;
                 (serial.clone(), serial.to_string())
             }
         };
         serials.push(serial.to_string());
         if listed.insert(serial) {
-            list += &format!("{line}\n");
+            add_line(&mut list, &line);
         }
     }
     let path = authority.join(REVOKED);

@@ -79,6 +79,8 @@ async fn groups_are_listed_as_they_were_placed_and_only_administrators_resume_th
     let resume = ["group", "resume", "1", "2"];
     assert!(refused(&cluster.ask(&[1], &resume).await, 1).contains("admin"));
     assert!(succeeded(&cluster.ask_as("admin", &[1], &resume).await).contains("were not being refused"));
+    let healthy = cluster.ask(&[1], &["group", "rebuild", "1", "--at", "1"]).await;
+    assert!(refused(&healthy, 1).contains("n1 has no quarantined replica"));
 
     let undivided = Cluster::of_groups(1, 1).await;
     assert!(refused(&undivided.ask(&[1], &["group", "list"]).await, 3).contains("has no groups"));

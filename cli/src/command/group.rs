@@ -138,16 +138,26 @@ impl GroupArguments {
                 let (group, to) = (GroupId::new(*group), to.iter().copied().map(NodeId::new).collect());
                 asked.change(database, None, Change::Move { group, to }).await
             }
-            Action::Rebuild { group, asked } => {
-                asked
-                    .change(database, None, Change::Rebuild(GroupId::new(*group)))
-                    .await
-            }
+            Action::Rebuild { group, asked } => rebuild(database, *group, asked).await,
             Action::Place { .. } => place(database, rules).await,
             Action::List { .. } => list(database, layout).await.map_err(Failure::Failed),
             Action::Resume { group, other, .. } => resume(database, layout, *group, *other).await,
         }
     }
+}
+
+/// A node reports success for a replica that is not quarantined, which would hide a wrong `--at`.
+async fn rebuild(database: &Plimsoll, group: u32, asked: &Asked) -> Result<Answer, Failure> {
+    let replicas = database.replicas().await;
+    let status = replicas.iter().find(|status| Some(status.node.number()) == asked.at);
+    if let Some(status) = status.filter(|status| status.divergence.is_none()) {
+        return Err(Failure::Failed(format!(
+            "{} has no quarantined replica, so nothing was rebuilt; give --at the node that `plimsoll status` shows \
+             as diverged",
+            status.node
+        )));
+    }
+    asked.change(database, None, Change::Rebuild(GroupId::new(group))).await
 }
 
 async fn place(database: &Plimsoll, rules: Vec<Rule>) -> Result<Answer, Failure> {

@@ -177,3 +177,29 @@ async fn a_node_starts_without_tokens_and_serves_while_their_named_pipe_has_no_w
     cluster.signal(1, Signal::TERM);
     assert!(cluster.ended(1).await.success());
 }
+
+#[test]
+fn tokens_cross_a_network_unencrypted_only_if_that_is_asked_for() {
+    let folder = tempfile::tempdir().unwrap();
+    let tokens = folder.path().join("tokens");
+    fs::write(&tokens, "reader 0123456789abcdef").unwrap();
+    // Without a data directory the command ends before it listens anywhere.
+    let told = |flags: &[&str]| {
+        let serve = [
+            "serve",
+            "--listen",
+            "127.0.0.1:0",
+            "--http-tokens",
+            tokens.to_str().unwrap(),
+        ];
+        refused(&plimsoll(&[&serve[..], flags].concat()), 2)
+    };
+    assert!(told(&["--http", "0.0.0.0:0"]).contains("--http-unencrypted"));
+    for flags in [
+        &["--http", "0.0.0.0:0", "--http-unencrypted"][..],
+        &["--http", "127.0.0.1:0"],
+        &["--https", "0.0.0.0:0"],
+    ] {
+        assert!(told(flags).contains("folder is not set"), "{flags:?}");
+    }
+}

@@ -98,6 +98,12 @@ pub(crate) struct Flags {
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(value_parser = clap::builder::BoolishValueParser::new())]
     http_open: Option<bool>,
+    /// Accept tokens at an --http address that is not loopback, because a TLS proxy or the network
+    /// protects them. Default: false
+    #[arg(long, value_name = "BOOL", env = "PLIMSOLL_HTTP_UNENCRYPTED", hide_env_values = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(value_parser = clap::builder::BoolishValueParser::new())]
+    http_unencrypted: Option<bool>,
     /// Origins whose web pages may read and write over HTTP, separated by commas, such as
     /// `https://shop.example.org`. Default: none
     #[arg(
@@ -140,6 +146,7 @@ struct File {
     https: Option<SocketAddr>,
     http_tokens: Option<PathBuf>,
     http_open: Option<bool>,
+    http_unencrypted: Option<bool>,
     http_origins: Option<Vec<Parsed<Origin>>>,
     log: Option<LogForm>,
     log_level: Option<Parsed<LogFilter>>,
@@ -217,6 +224,7 @@ pub(crate) struct Settings {
     https: Option<SocketAddr>,
     http_tokens: Option<PathBuf>,
     http_open: bool,
+    http_unencrypted: bool,
     http_origins: Vec<Origin>,
     log: LogForm,
     log_level: LogFilter,
@@ -303,6 +311,7 @@ impl Settings {
             https: flags.https.or(file.https),
             http_tokens: flags.http_tokens.or(file.http_tokens),
             http_open: flags.http_open.or(file.http_open).unwrap_or(false),
+            http_unencrypted: flags.http_unencrypted.or(file.http_unencrypted).unwrap_or(false),
             http_origins: flags
                 .http_origins
                 .or(file.http_origins.map(origins))
@@ -371,6 +380,7 @@ impl Settings {
             "https" => self.https.map(|address| string(address.to_string())),
             "http_tokens" => path(&self.http_tokens),
             "http_open" => self.http_open.then(|| "true".to_owned()),
+            "http_unencrypted" => self.http_unencrypted.then(|| "true".to_owned()),
             "http_origins" => {
                 let origins: Vec<_> = self.http_origins.iter().map(|it| string(it.to_string())).collect();
                 (!origins.is_empty()).then(|| format!("[{}]", origins.join(", ")))
@@ -412,6 +422,20 @@ impl Settings {
         self.http_tokens.as_deref().map(read).transpose()
     }
 
+    /// Refuses to let tokens and data cross a network in the clear, unless that is asked for.
+    fn check_encryption(&self) -> Result<(), Failure> {
+        let Some(address) = self.http.filter(|address| !address.ip().is_loopback()) else {
+            return Ok(());
+        };
+        if self.http_tokens.is_none() || self.http_unencrypted {
+            return Ok(());
+        }
+        Err(Failure::Usage(format!(
+            "tokens and data would reach --http {address} unencrypted; use --https instead, or if a TLS proxy or the \
+             network protects them, set PLIMSOLL_HTTP_UNENCRYPTED=true (--http-unencrypted)"
+        )))
+    }
+
     /// Where HTTP is answered.
     fn http(&self, file: Option<&TokenFile>) -> Vec<HttpEnd> {
         let ends = [(self.http, false), (self.https, true)].into_iter();
@@ -449,6 +473,7 @@ impl Settings {
                  reach it"
             )));
         }
+        self.check_encryption()?;
         let (profile, http_tokens) = (self.constants()?, self.tokens()?);
         let http = self.http(http_tokens.as_ref());
         Ok(Config {
@@ -532,7 +557,7 @@ mod tests {
     fn what_is_printed_is_a_file_that_says_the_same() {
         let text = "folder = '/var/lib/\"p\"'\ncredentials = '/etc/p'\nlisten = '[::1]:7401'\nadvertise = 'db1:7401'\n\
                     peers = { 2 = 'db2:7400', 3 = '10.0.0.3:7400' }\nmembers = [1, 2, 3]\nprofile = 'wan'\ntick = '2ms'\nidle_tick = '50ms'\n\
-                    suspect_after = '1500ms'\nclock_offset_max = '1s'\ndeadline_ms = 5\nmemory = '1536MiB'\ncache_mb = 64\nevaluation_threads = 3\nhttp = '127.0.0.1:7480'\nhttps = '127.0.0.1:7443'\nhttp_tokens = '/etc/t'\nhttp_open = true\nhttp_origins = ['https://a.example', 'http://[::1]:3000']\nlog = 'json'\nlog_level = 'off'\n";
+                    suspect_after = '1500ms'\nclock_offset_max = '1s'\ndeadline_ms = 5\nmemory = '1536MiB'\ncache_mb = 64\nevaluation_threads = 3\nhttp = '127.0.0.1:7480'\nhttps = '127.0.0.1:7443'\nhttp_tokens = '/etc/t'\nhttp_open = true\nhttp_unencrypted = true\nhttp_origins = ['https://a.example', 'http://[::1]:3000']\nlog = 'json'\nlog_level = 'off'\n";
         let printed = settings(text, Flags::default()).unwrap().file();
         let again = settings(&printed, Flags::default()).unwrap();
         assert_eq!(again.file(), printed);

@@ -73,12 +73,6 @@ pub(super) fn listen(config: &Config, certificate: &Certificate) -> Result<Vec<O
         access,
     } in config.http.clone()
     {
-        if !is_tls && !address.ip().is_loopback() && matches!(access, Access::Tokens(_)) {
-            tracing::warn!(
-                %address,
-                "HTTP is not encrypted, so tokens and data can be intercepted; use --https, or a TLS proxy"
-            );
-        }
         let listener = bind(address).and_then(|listener| Ok((listener.local_addr()?, listener)));
         let failed = |error| Failure::Failed(format!("cannot serve HTTP at {address}: {error}"));
         let (address, listener) = listener.map_err(failed)?;

@@ -1,7 +1,7 @@
 //! The keys of a configuration file, as `--print-config` describes them.
 
 /// The name, the default and the description of each key.
-pub(super) const KEYS: [(&str, &str, &str); 22] = [
+pub(super) const KEYS: [(&str, &str, &str); 23] = [
     (
         "folder",
         "none, required",
@@ -100,6 +100,12 @@ pub(super) const KEYS: [(&str, &str, &str); 22] = [
         "false",
         "Whether a node without tokens serves data on a loopback address, to every program of this machine. That \
          includes a proxy, and so its clients.",
+    ),
+    (
+        "http_unencrypted",
+        "false",
+        "Whether tokens are accepted at an address for HTTP that is not loopback, because a TLS proxy or the network \
+         protects them.",
     ),
     (
         "http_origins",

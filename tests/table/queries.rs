@@ -273,12 +273,15 @@ async fn a_thunk_of_version_0_that_writes_the_empty_key_is_no_query() {
         registry.register::<Lookalike>().unwrap();
         registry
     };
-    let cluster = crate::loopback::Cluster::new("query-lookalike", 1);
-    let node = cluster.node(1, cluster.credentials(Some(1))).registry(registry());
-    let node = node.deadline(crate::loopback::PATIENCE).open().await.unwrap();
+    let cluster = crate::loopback::Cluster::new("query-lookalike", 3);
+    let open = |node| {
+        let builder = cluster.node(node, cluster.credentials(Some(node))).registry(registry());
+        builder.deadline(crate::loopback::PATIENCE).open()
+    };
+    let nodes = futures_util::future::try_join_all((1..=3).map(open)).await.unwrap();
     let remote = Plimsoll::remote(cluster.credentials(None)).node(1, cluster.address(1));
     let remote = remote.registry(registry()).deadline(crate::loopback::PATIENCE);
-    for db in [&node, &remote.open().await.unwrap()] {
+    for db in [&nodes[0], &remote.open().await.unwrap()] {
         let run = db.dry_run(&lookalike()).await.unwrap();
         assert_eq!(run.writes, [(Key::default(), Some(Value::new([9, 0])))].into());
         let answer = db.query_encoded(STRICT, "lookalike", Value::default()).await;

@@ -1,7 +1,6 @@
 //! Calls by name with arguments in JSON, and what becomes of the fields that this build lacks.
 
 use std::borrow::Cow;
-use std::cell::RefCell;
 use std::convert::Infallible;
 
 use axum::extract::FromRequestParts;
@@ -16,7 +15,8 @@ use plimsoll::transaction::ThunkId;
 use plimsoll_core::thunk::ignored::Ignored;
 use plimsoll_core::thunk::query::query_id;
 
-use crate::noting::{Noting, Trail};
+use crate::buffered::Reading;
+use crate::noting::{Notes, Noting, Trail};
 use crate::problem::Problem;
 
 pub(crate) static PREFER: HeaderName = HeaderName::from_static("prefer");
@@ -142,14 +142,25 @@ impl<'a> Called<'a> {
     }
 
     fn new(database: &'a Plimsoll, thunk: ThunkId, means_latest: bool, json: &str) -> Result<Self, CallError> {
-        let ignored = RefCell::new(Ignored::new(thunk.clone(), means_latest));
-        let (mut json, root) = (serde_json::Deserializer::from_str(json), Trail::Root(&ignored));
-        let arguments = database.registry().arguments_from(
+        let registry = database.registry();
+        let notes = Notes::new(thunk.clone(), means_latest);
+        let mut parser = serde_json::Deserializer::from_str(json);
+        let root = Trail::Root(&notes);
+        let arguments = registry.arguments_from(
             &thunk,
-            &mut <dyn erased_serde::Deserializer>::erase(Noting(&mut json, &root)),
+            &mut <dyn erased_serde::Deserializer>::erase(Noting(&mut parser, &root)),
         )?;
-        json.end().map_err(|error| CallError::Trailing(error.to_string()))?;
-        let ignored = Some(ignored.into_inner()).filter(|ignored| !ignored.is_empty());
+        parser.end().map_err(|error| CallError::Trailing(error.to_string()))?;
+        if notes.may_have_buffered.get() {
+            let reading = Reading {
+                registry: &registry,
+                thunk: &thunk,
+                json,
+                arguments: &arguments,
+            };
+            reading.note_ignored(&notes);
+        }
+        let ignored = Some(notes.ignored.into_inner()).filter(|ignored| !ignored.is_empty());
         Ok(Self {
             thunk,
             arguments,

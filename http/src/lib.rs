@@ -25,6 +25,7 @@ mod actions;
 mod arguments;
 mod batch;
 mod bodies;
+mod buffered;
 mod call;
 mod caller;
 mod conditions;

@@ -2,35 +2,60 @@
 //!
 //! Unlike `serde_ignored`, it leaves out nulls, names variants, and tells structs from maps, all of
 //! which another build needs to look a path up. It allocates only for a field that is ignored.
+//!
+//! It cannot see what a type ignores of content that serde has buffered. It only notes that there
+//! may be such content, and [`buffered`](crate::buffered) searches it.
 
 use std::borrow::Cow;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fmt;
 
+use plimsoll::transaction::ThunkId;
 use plimsoll_core::thunk::ignored::{Ignored, PathStep};
 use serde::Deserialize;
 use serde::de::value::{BorrowedStrDeserializer, StrDeserializer};
-use serde::de::{
-    DeserializeSeed, Deserializer, EnumAccess, Error, IgnoredAny, MapAccess, SeqAccess, VariantAccess, Visitor,
-};
+use serde::de::{DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, VariantAccess, Visitor};
+use serde_json::value::RawValue;
 
 use crate::exact;
 
 type Names = &'static [&'static str];
 
+/// What the reading of one call's arguments has found.
+pub(crate) struct Notes {
+    pub(crate) ignored: RefCell<Ignored>,
+    /// The addresses of the ignored fields' values in the text, ascending.
+    pub(crate) addresses: RefCell<Vec<usize>>,
+    /// Whether a type has taken fields without saying which ones it has.
+    pub(crate) may_have_buffered: Cell<bool>,
+}
+
+impl Notes {
+    pub(crate) fn new(thunk: ThunkId, means_latest: bool) -> Self {
+        Self {
+            ignored: RefCell::new(Ignored::new(thunk, means_latest)),
+            addresses: RefCell::default(),
+            may_have_buffered: Cell::new(false),
+        }
+    }
+}
+
 /// The way from the arguments to the value that is being read.
 pub(crate) enum Trail<'a> {
-    Root(&'a RefCell<Ignored>),
+    Root(&'a Notes),
     Name(&'a Self, &'a str),
     Position(&'a Self, usize),
-    Each(&'a Self),
+    Element(&'a Self),
+    Entry(&'a Self),
 }
 
 impl Trail<'_> {
-    fn ignored(&self) -> &RefCell<Ignored> {
+    fn notes(&self) -> &Notes {
         match self {
-            Self::Root(ignored) => ignored,
-            Self::Name(parent, _) | Self::Position(parent, _) | Self::Each(parent) => parent.ignored(),
+            Self::Root(notes) => notes,
+            Self::Name(parent, _) | Self::Position(parent, _) | Self::Element(parent) | Self::Entry(parent) => {
+                parent.notes()
+            }
         }
     }
 
@@ -39,7 +64,7 @@ impl Trail<'_> {
             Self::Root(_) => return Vec::new(),
             Self::Name(parent, name) => (parent.path(), PathStep::named(name)),
             Self::Position(parent, position) => (parent.path(), PathStep::Position(*position)),
-            Self::Each(parent) => (parent.path(), PathStep::Each),
+            Self::Element(parent) | Self::Entry(parent) => (parent.path(), PathStep::Each),
         };
         path.push(step);
         path
@@ -69,7 +94,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Noting<'_, D> {
     type Error = D::Error;
 
     plain! {
-        deserialize_any deserialize_bool deserialize_char deserialize_f32 deserialize_f64 deserialize_unit
+        deserialize_bool deserialize_char deserialize_f32 deserialize_f64 deserialize_unit
         deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64
         deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64
         deserialize_str deserialize_string deserialize_bytes deserialize_byte_buf deserialize_identifier
@@ -87,6 +112,14 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Noting<'_, D> {
         deserialize_enum(name: &'static str, variants: Names) Distinct;
     }
 
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        // A struct with a flattened field reads itself as a map, and buffers the entries.
+        if let Trail::Entry(parent) = self.1 {
+            parent.notes().may_have_buffered.set(true);
+        }
+        self.0.deserialize_any(Untyped(visitor, self.1))
+    }
+
     fn deserialize_i128<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
         visitor.visit_i128(exact::wide(self.0)?)
     }
@@ -96,8 +129,12 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Noting<'_, D> {
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        if Option::<IgnoredAny>::deserialize(self.0)?.is_some() && matches!(self.1, Trail::Name(..)) {
-            self.1.ignored().borrow_mut().add(|| self.1.path());
+        if let Some(value) = Option::<&RawValue>::deserialize(self.0)?
+            && matches!(self.1, Trail::Name(..))
+        {
+            let notes = self.1.notes();
+            notes.ignored.borrow_mut().add(|| self.1.path());
+            notes.addresses.borrow_mut().push(value.get().as_ptr().addr());
         }
         visitor.visit_unit()
     }
@@ -108,6 +145,44 @@ impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for Noting<'_, S> {
 
     fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<S::Value, D::Error> {
         self.0.deserialize(Noting(from, self.1))
+    }
+}
+
+/// The visitor of a type that takes whatever comes, as tagged and untagged enums do.
+struct Untyped<'a, V>(V, &'a Trail<'a>);
+
+macro_rules! scalars {
+    ($($method:ident($type:ty))*) => {$(
+        fn $method<E: Error>(self, value: $type) -> Result<V::Value, E> {
+            self.0.$method(value)
+        }
+    )*};
+}
+
+impl<'de, V: Visitor<'de>> Visitor<'de> for Untyped<'_, V> {
+    type Value = V::Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.expecting(f)
+    }
+
+    scalars! {
+        visit_bool(bool) visit_i64(i64) visit_i128(i128) visit_u64(u64) visit_u128(u128) visit_f64(f64)
+        visit_str(&str) visit_borrowed_str(&'de str)
+    }
+
+    fn visit_unit<E: Error>(self) -> Result<V::Value, E> {
+        self.0.visit_unit()
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, from: A) -> Result<V::Value, A::Error> {
+        self.1.notes().may_have_buffered.set(true);
+        self.0.visit_seq(from)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, from: A) -> Result<V::Value, A::Error> {
+        self.1.notes().may_have_buffered.set(true);
+        self.0.visit_map(from)
     }
 }
 
@@ -145,14 +220,14 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Container<'_, V> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, from: A) -> Result<V::Value, A::Error> {
         match self.2 {
-            Parts::Alike => self.0.visit_seq(Noting(from, &Trail::Each(self.1))),
+            Parts::Alike => self.0.visit_seq(Noting(from, &Trail::Element(self.1))),
             Parts::Distinct => self.0.visit_seq(Positioned(from, self.1, 0)),
         }
     }
 
     fn visit_map<A: MapAccess<'de>>(self, from: A) -> Result<V::Value, A::Error> {
         match self.2 {
-            Parts::Alike => self.0.visit_map(Noting(from, &Trail::Each(self.1))),
+            Parts::Alike => self.0.visit_map(Noting(from, &Trail::Entry(self.1))),
             Parts::Distinct => self.0.visit_map(Named(from, self.1, Cow::default())),
         }
     }

@@ -58,6 +58,27 @@ impl Registry {
         })
     }
 
+    /// Writes the encoded arguments of a thunk to `into`.
+    ///
+    /// # Errors
+    ///
+    /// The thunk is not registered, the bytes are not its arguments, or the format cannot express
+    /// them.
+    #[doc(hidden)]
+    pub fn arguments_into(
+        &self,
+        thunk: &ThunkId,
+        arguments: &Value,
+        into: &mut dyn Serializer,
+    ) -> Result<(), FormatError> {
+        let code = self.any_code(thunk)?;
+        let written = converted(|| code.arguments_into(arguments, into));
+        written.map_err(|error| FormatError::Arguments {
+            thunk: thunk.clone(),
+            error,
+        })
+    }
+
     /// Encodes an output of a thunk, as it is in an [`Outcome`](crate::transaction::Outcome).
     /// `from` holds it in any format.
     ///

@@ -57,6 +57,8 @@ pub(in crate::thunk) trait Code: Send + Sync {
     fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<Value, Abort>;
     /// Encodes the arguments. The error says what is wrong with them.
     fn arguments_from(&self, from: &mut dyn erased_serde::Deserializer<'_>) -> Result<Value, String>;
+    /// Writes encoded arguments. The error says what is wrong with them.
+    fn arguments_into(&self, arguments: &Value, into: &mut dyn erased_serde::Serializer) -> Result<(), String>;
     /// Writes the output. The error says what is wrong with it.
     fn output_into(&self, output: &Value, into: &mut dyn erased_serde::Serializer) -> Result<(), String>;
     /// Encodes an output. The error says what is wrong with it.
@@ -134,6 +136,11 @@ impl<T: Thunk> Code for CodeOf<T> {
 
     fn arguments_from(&self, from: &mut dyn erased_serde::Deserializer<'_>) -> Result<Value, String> {
         encoded_from::<T>(from)
+    }
+
+    fn arguments_into(&self, arguments: &Value, into: &mut dyn erased_serde::Serializer) -> Result<(), String> {
+        let thunk = codec::decode_strictly::<T>(arguments).map_err(in_words)?;
+        erased_serde::Serialize::erased_serialize(&thunk, into).map_err(in_words)
     }
 
     fn output_into(&self, output: &Value, into: &mut dyn erased_serde::Serializer) -> Result<(), String> {

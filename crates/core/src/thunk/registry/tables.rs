@@ -97,6 +97,10 @@ impl Code for Maintaining {
         Err(NOT_FOR_CLIENTS.to_owned())
     }
 
+    fn arguments_into(&self, _: &Value, _: &mut dyn erased_serde::Serializer) -> Result<(), String> {
+        Err(NOT_FOR_CLIENTS.to_owned())
+    }
+
     fn output_into(&self, _: &Value, _: &mut dyn erased_serde::Serializer) -> Result<(), String> {
         Err(NOT_FOR_CLIENTS.to_owned())
     }

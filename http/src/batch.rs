@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use axum::http::header::CONTENT_TYPE;
-use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use futures_util::future::join_all;
 use serde::Deserialize;
@@ -11,10 +11,11 @@ use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
 
 use crate::arguments::Handling;
-use crate::call::{Step, check_unconditional, requested, run_operations, transaction_of};
+use crate::call::{Step, requested, run_operations, transaction_of};
 use crate::caller::Caller;
+use crate::conditions::Conditions;
 use crate::limits::{BATCH_TRANSACTIONS_MAX, PAGE_BYTES};
-use crate::parameters::{IDEMPOTENCY_KEY, Text, transaction_id};
+use crate::parameters::{IDEMPOTENCY_KEY, NoParameters, Text, transaction_id};
 use crate::problem::Problem;
 
 #[derive(Deserialize)]
@@ -38,11 +39,11 @@ struct Item<'a> {
 
 pub(crate) async fn answer(
     caller: Caller,
-    uri: Uri,
+    _: NoParameters,
     headers: HeaderMap,
     Text(body): Text,
 ) -> Result<Response, Problem> {
-    check_unconditional(&uri, &headers)?;
+    Conditions::forbid(&headers)?;
     if headers.contains_key(IDEMPOTENCY_KEY) {
         return Err(Problem::bad(
             "a batch has no Idempotency-Key; give each of its transactions an `id`",

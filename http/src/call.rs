@@ -1,6 +1,6 @@
 //! Transactions: those of any registered thunk, several operations as one, and what became of them.
 
-use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::http::{HeaderMap, StatusCode};
 use plimsoll::Known;
 use plimsoll::Plimsoll;
 use plimsoll::id::TransactionId;
@@ -18,7 +18,7 @@ use crate::arguments::{CallError, Called, Handling};
 use crate::caller::{Allowed, Caller};
 use crate::conditions::Conditions;
 use crate::exact::{self, Exact};
-use crate::parameters::{Segment, Text, given_id, identity, transaction_id};
+use crate::parameters::{NoParameters, Segment, Text, given_id, identity, transaction_id};
 use crate::problem::Problem;
 use crate::shown;
 
@@ -87,25 +87,15 @@ async fn submit(
     }
 }
 
-/// Refuses a request that asks for a safeguard which its path does not have, since it would commit.
-pub(crate) fn check_unconditional(uri: &Uri, headers: &HeaderMap) -> Result<(), Problem> {
-    let mut parameters = uri.query().unwrap_or_default().split('&');
-    if parameters.any(|parameter| parameter.starts_with("dry")) {
-        let reason = "for a dry run, use /v1/dry-run/txn or /v1/dry-run/call/THUNK";
-        return Err(Problem::bad(reason));
-    }
-    Conditions::forbid(headers)
-}
-
 /// `POST /v1/call/THUNK`: a transaction. The body is its arguments.
 pub(crate) async fn answer(
     caller: Caller,
     Segment(thunk): Segment,
-    uri: Uri,
+    _: NoParameters,
     headers: HeaderMap,
     Text(body): Text,
 ) -> Result<axum::Json<Json>, Problem> {
-    check_unconditional(&uri, &headers)?;
+    Conditions::forbid(&headers)?;
     let (id, handling) = (given_id(&headers)?, Handling::of(&headers));
     Ok(axum::Json(requested(&caller, id, &thunk, &body, handling).await?))
 }
@@ -175,6 +165,8 @@ pub(crate) enum Step {
     /// Refuses the whole transaction unless this is there; none: nothing.
     Expect {
         key: Key,
+        /// It is required, because JavaScript leaves out a value that is `undefined`.
+        #[serde(deserialize_with = "Option::deserialize")]
         value: Option<Value>,
     },
 }
@@ -229,11 +221,11 @@ pub(crate) fn results(output: &[Gave]) -> Json {
 /// `POST /v1/txn`: several operations, all or none.
 pub(crate) async fn operations(
     Allowed(database): Allowed,
-    uri: Uri,
+    _: NoParameters,
     headers: HeaderMap,
     Text(body): Text,
 ) -> Result<axum::Json<Json>, Problem> {
-    check_unconditional(&uri, &headers)?;
+    Conditions::forbid(&headers)?;
     let operations = operations_of(&body)?;
     drop(body);
     let id = identity(&headers, &database)?;
@@ -282,7 +274,11 @@ pub(crate) async fn trace(Allowed(database): Allowed, Segment(id): Segment) -> R
 
 /// `POST /v1/transactions/ID/resolve`: ends the doubt about it, by cancelling it if it has no
 /// outcome yet.
-pub(crate) async fn resolve(caller: Caller, Segment(id): Segment) -> Result<axum::Json<Json>, Problem> {
+pub(crate) async fn resolve(
+    caller: Caller,
+    Segment(id): Segment,
+    _: NoParameters,
+) -> Result<axum::Json<Json>, Problem> {
     let id = transaction_id(&id)?;
     let resolution = caller.database.resolve(id).await?;
     let mut json = shown::resolution(&resolution);

@@ -19,7 +19,7 @@ use serde_json::{Value as Json, json};
 
 use crate::caller::Allowed;
 use crate::flight::Need;
-use crate::parameters::Segment;
+use crate::parameters::{NoParameters, Segment};
 use crate::problem::Problem;
 use crate::typed::Typed;
 use crate::{Door, offload};
@@ -46,6 +46,7 @@ pub(crate) async fn next(
     State(door): State<Arc<Door>>,
     Allowed(database): Allowed,
     Segment(name): Segment,
+    _: NoParameters,
     body: Bytes,
 ) -> Result<Response, Problem> {
     let Next { mark, continues } = serde_json::from_slice(&body).map_err(invalid_body)?;
@@ -71,6 +72,7 @@ pub(crate) async fn acknowledge(
     State(door): State<Arc<Door>>,
     Allowed(database): Allowed,
     Segment(name): Segment,
+    _: NoParameters,
     body: Bytes,
 ) -> Result<axum::Json<Json>, Problem> {
     let Acknowledge { mark } = serde_json::from_slice(&body).map_err(invalid_body)?;

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use crate::arguments::Handling;
 use crate::caller::Caller;
 use crate::limits::STREAM_SUBSCRIPTIONS_MAX;
-use crate::parameters::{Parameters, Segment, Text};
+use crate::parameters::{NoParameters, Parameters, Segment, Text};
 use crate::problem::Problem;
 use crate::streams::{Admitted, HEARTBEAT_EVERY, with_data};
 use crate::subscriptions::{Requested, Subscriptions, Update};
@@ -88,6 +88,7 @@ pub(crate) async fn one(
 pub(crate) async fn several(
     State(door): State<Arc<Door>>,
     caller: Caller,
+    _: NoParameters,
     handling: Handling,
     admitted: Admitted,
     Text(body): Text,

@@ -86,6 +86,23 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Parameters<T> 
     }
 }
 
+/// Refuses parameters on a route that has none, because it would act as if they were not there.
+pub(crate) struct NoParameters;
+
+impl<S: Send + Sync> FromRequestParts<S> for NoParameters {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+        match parts.uri.query() {
+            None | Some("") => Ok(Self),
+            Some(query) => Err(Problem::bad(format!(
+                "this path takes no parameters, so remove `?{query:.100}`; arguments belong in the body, an id in the \
+                 header Idempotency-Key, and a dry run goes to /v1/dry-run/txn or /v1/dry-run/call/THUNK"
+            ))),
+        }
+    }
+}
+
 /// How keys and values are written.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]

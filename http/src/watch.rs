@@ -82,8 +82,10 @@ pub(crate) async fn watch(
         .range(form, (&database, ReadMode::Strict), typed.as_mut())
         .await?,
     );
-    let seen = headers.get(LAST_EVENT_ID).and_then(|id| id.to_str().ok());
-    if let Some(after) = seen.or(after.as_deref()) {
+    let seen = headers
+        .get(LAST_EVENT_ID)
+        .map(|id| String::from_utf8_lossy(id.as_bytes()));
+    if let Some(after) = seen.as_deref().or(after.as_deref()) {
         watch = watch.after(place(after)?);
     }
     // What is written from now on is seen, also before the first event is taken.

@@ -58,6 +58,32 @@ async fn no_cursor_leaves_the_range_and_no_part_replaces_a_value() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn no_parameter_condition_or_cursor_is_passed_over() {
+    let service = Service::new(Access::Open).await;
+    let put = json!({ "put": { "key": "a", "value": "1" } });
+    let operations = json!({ "operations": [put] });
+    let resolve = format!("/v1/transactions/{}/resolve", Plimsoll::new_id());
+    for (path, body) in [
+        ("/v1/call/greet", json!({ "name": "a" })),
+        ("/v1/txn", operations.clone()),
+        ("/v1/batch", json!({ "transactions": [operations] })),
+        ("/v1/feeds/all/next", json!({ "mark": null })),
+        ("/v1/feeds/all/acknowledge", json!({})),
+        ("/v1/live", json!({})),
+        (resolve.as_str(), json!({})),
+    ] {
+        let answer = service.post(&format!("{path}?DryRun=1"), &body).await;
+        assert!(answer.status == 400 && answer.text().contains("?DryRun=1"), "{path}");
+    }
+    let undefined = json!({ "operations": [{ "expect": { "key": "a" } }, put] });
+    let answer = service.post("/v1/txn", &undefined).await;
+    assert!(answer.status == 400 && answer.text().contains("`value`"));
+    assert_eq!(service.get("/v1/kv/a").await.status, 404);
+    let garbled = service.asked("GET", "/v1/watch", "Last-Event-ID: “7”\r\n", b"").await;
+    assert_eq!(garbled.status, 400);
+}
+
 type Profiles = Vec<BTreeMap<String, String>>;
 
 #[query(name = "repeat")]

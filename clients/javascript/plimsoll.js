@@ -224,8 +224,15 @@ if(typeof space==="number"){const count=Math.min(Math.trunc(space),MAX_SPACE_LEN
 return void 0}function hex(bytes){return Array.from(bytes,byte=>byte.toString(16).padStart(2,"0")).join("")}function parseNumber(text){
 const number=Number(text);return Number.isSafeInteger(number)||/[.e]/i.test(text)?number:BigInt(text)}
 function parse2(text){return/(?:^|[\s:,[])-?\d{16}/.test(text)?parse(text,null,parseNumber):JSON.parse(
-text)}function stringify2(value){return stringify(value,(_,item)=>item instanceof Uint8Array?{hex:hex(
-item)}:item)}var NO_ROUTE=[302,303,307,404,405,421];var unrouted=new WeakSet;function objectOf(text){try{const answer=parse2(
+text)}function stringify2(value){return stringify(value,(name,item)=>{if(item instanceof Uint8Array)
+return{hex:hex(item)};const what=formless(item);if(what===void 0)return item;throw new TypeError(`${name?
+`\`${name}\``:"the value"} is ${what}, which has no form in JSON; nothing was sent`)})}function formless(item){
+if(typeof item==="number")return Number.isFinite(item)?void 0:String(item);if(typeof item==="functio\
+n"||typeof item==="symbol")return`a ${typeof item}`;if(typeof item!=="object"||item===null||Array.isArray(
+item))return void 0;if(item instanceof Date)return Number.isNaN(item.getTime())?"an invalid Date":void 0;
+if(item instanceof Number||item instanceof String||item instanceof Boolean)return formless(item.valueOf());
+const kind=Object.prototype.toString.call(item).slice("[object ".length,-1);return kind==="Object"||
+"toJSON"in item?void 0:`of type ${kind}`}var NO_ROUTE=[302,303,307,404,405,421];var unrouted=new WeakSet;function objectOf(text){try{const answer=parse2(
 text);return typeof answer==="object"&&answer!==null?answer:void 0}catch{return void 0}}async function failureOf(response){
 const text=await response.text();const answer=objectOf(text);const reason=`HTTP ${String(response.status)}\
 : ${JSON.stringify(text.slice(0,200))}`;const failed=new Failed(response.status,answer??{reason});if(NO_ROUTE.

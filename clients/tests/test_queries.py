@@ -3,7 +3,9 @@
 import json
 import shutil
 import subprocess
+from collections.abc import Callable
 from contextlib import ExitStack, closing
+from pathlib import Path
 
 from cluster import eventually, run
 from conftest import CLIENTS
@@ -152,6 +154,10 @@ def test_a_subscription_that_a_node_refuses_for_now_moves_to_the_next(client, sh
 def test_javascript_iterators_end_at_once(install, shop, prefix):
     script = shutil.copy(CLIENTS / "tests/closing.mjs", install("javascript", "checkout"))
     run("node", script, shop.urls[0], prefix)
+
+
+def test_javascript_sends_no_argument_that_json_would_lose(install: Callable[..., Path]) -> None:
+    run("node", shutil.copy(CLIENTS / "tests/formless.mjs", install("javascript", "checkout")))
 
 
 def test_python_listeners_may_call_the_client_and_closing_it_ends_iterators(install, shop, prefix):

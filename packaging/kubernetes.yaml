@@ -70,11 +70,11 @@ spec:
               pod="${HOSTNAME##*-}"
               mkdir -p /disk/node /run/plimsoll/credentials
               chmod 700 /disk/node
-              if [ -e /genesis/genesis ] && [ ! -e /disk/node/identity ] && [ ! -e /disk/node/genesis ]; then
-                # The genesis comes last, because it marks the directory as complete.
-                for file in /genesis/[!g]* /genesis/genesis; do
-                  [ ! -e "$file" ] || cp "$file" /disk/node/
-                done
+              # As a proposal, the genesis begins a cluster only if all its members have empty volumes.
+              rm -rf /disk/node/proposal
+              if [ -e /genesis/genesis ] && [ ! -e /disk/node/genesis ]; then
+                mkdir /disk/node/proposal
+                cp /genesis/* /disk/node/proposal/
               fi
               cp -f /credentials/*/key.pem /run/plimsoll/credentials/key.pem
               for file in certificate.pem authority.pem revoked.txt; do

@@ -16,6 +16,21 @@ MANUAL = (PACKAGING.parent / "docs/operate/kubernetes.md").read_text()
 CREATE, REVOKE, NEW_NODE, SWAP = re.findall(r"```sh\n(.*?)```", MANUAL, re.DOTALL)
 
 
+def assert_two_lost_volumes_begin_no_cluster(kubelet: Kubelet) -> None:
+    kubelet.stop(PODS[2])
+    kubelet.stop(PODS[1])
+    kubelet.restart(PODS[0], loses_volume=True)
+    shutil.rmtree(kubelet.volume(PODS[1], "disk"))
+    shutil.rmtree(kubelet.folder / "pods" / PODS[1])
+    kubelet.start(PODS[1])
+    write = Cluster.command("put greeting again --deadline 4")
+    ended = kubelet.shell(write)
+    assert ended.returncode == 1, ended
+    kubelet.start(PODS[2])
+    ended = kubelet.shell(write)
+    assert ended.returncode == 1, ended
+
+
 class Schema(unittest.TestCase):
     def test_every_object_is_valid_in_the_oldest_supported_version(self) -> None:
         for document in yaml.safe_load_all((PACKAGING / "kubernetes.yaml").read_text()):
@@ -23,16 +38,20 @@ class Schema(unittest.TestCase):
 
 
 class Groups(unittest.TestCase):
-    def test_the_pods_begin_with_the_groups_of_their_secret(self) -> None:
+    def test_the_pods_begin_with_the_groups_of_their_secret_and_not_again_on_two_lost_volumes(self) -> None:
         folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
         (folder / "packaging").mkdir()
         shutil.copy(PACKAGING / "kubernetes.yaml", folder / "packaging")
         kubelet = Kubelet(folder)
         self.addCleanup(kubelet.close)
         create = CREATE.replace("founding", "groups").replace("literal=PLIMSOLL_MEMBERS=1,2,3", "file=data/node-1")
+        create = create.replace("&& kubectl delete secret plimsoll-groups", "")
         kubelet.shell("plimsoll init --nodes 3 --groups 2 --out data\n" + create).check_returncode()
         listed = kubelet.shell(Cluster.command("group list --json"))
         self.assertEqual(len(json.loads(listed.stdout)["groups"]), 2)
+        kubelet.shell(Cluster.command("put greeting hello")).check_returncode()
+        self.assertIn("plimsoll-groups", kubelet.secrets)
+        assert_two_lost_volumes_begin_no_cluster(kubelet)
 
 
 class Cluster(unittest.TestCase):
@@ -94,13 +113,4 @@ class Cluster(unittest.TestCase):
     def test_two_lost_volumes_begin_no_cluster_although_the_founding_secret_has_stayed(self) -> None:
         kubelet = self.kubelet
         self.succeeds(next(line for line in CREATE.splitlines() if "--from-literal" in line))
-        kubelet.stop(PODS[2])
-        kubelet.stop(PODS[1])
-        kubelet.restart(PODS[0], loses_volume=True)
-        shutil.rmtree(kubelet.volume(PODS[1], "disk"))
-        shutil.rmtree(self.folder / "pods" / PODS[1])
-        kubelet.start(PODS[1])
-        write = self.command("put greeting again --deadline 4")
-        self.assertEqual(kubelet.shell(write).returncode, 1)
-        kubelet.start(PODS[2])
-        self.assertEqual(kubelet.shell(write).returncode, 1)
+        assert_two_lost_volumes_begin_no_cluster(kubelet)

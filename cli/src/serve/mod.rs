@@ -65,9 +65,9 @@ async fn serve(config: Config, program: Program) -> Result<(), Failure> {
         return Err(Failure::Failed(what));
     };
     let is_unknown = |member: &&u32| **member != own.number() && !config.peers.contains_key(member);
-    let is_founding = config.members.contains(&own.number())
-        && !config.folder.join("identity").exists()
-        && !config.folder.join("genesis").exists();
+    let is_empty = !config.folder.join("identity").exists() && !config.folder.join("genesis").exists();
+    let is_founding = is_empty && config.members.contains(&own.number());
+    let has_proposal = is_empty && config.folder.join("proposal").is_dir();
     if let Some(member) = config.members.iter().find(is_unknown).filter(|_| is_founding) {
         return Err(Failure::Usage(format!(
             "n{member} is among the members, but has no address; add `--peer {member}=HOST:PORT`"
@@ -116,7 +116,7 @@ async fn serve(config: Config, program: Program) -> Result<(), Failure> {
     };
     let urls: Vec<String> = ends.iter().map(ToString::to_string).collect();
     // Such a node has no status before all first members run.
-    let members = match is_founding && config.members.len() > 1 {
+    let members = match has_proposal || is_founding && config.members.len() > 1 {
         true => None,
         false => Some(database.members().await),
     };

@@ -5,6 +5,7 @@
 //! node does. So a node that has lost its disk never begins a second cluster while a member of the
 //! first is left, even if that member is down.
 
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -14,14 +15,19 @@ use super::legacy::{Joining, ask_to_join};
 use crate::runtime::remote::wire::{Request, Response};
 use crate::runtime::server::neighbours::Neighbours;
 use crate::runtime::setup::failure::OpenError;
-use crate::runtime::setup::storage;
+use crate::runtime::setup::{folders, storage};
 use plimsoll_core::groups::Layout;
 use plimsoll_core::id::NodeId;
 use plimsoll_core::thunk::Level;
-use plimsoll_engine::replica::Genesis;
+use plimsoll_engine::replica::{Genesis, load_layout};
 
 /// The pause before the other nodes are asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
+
+/// The subdirectory of an empty folder that says which cluster its node should found with the others.
+/// It holds the files that [`Plimsoll::begin`](crate::Plimsoll::begin) writes. Unlike those files in the
+/// folder itself, it is safe to put into every empty folder, as a manifest does.
+const PROPOSAL: &str = "proposal";
 
 /// The cluster of a node.
 pub(super) struct Founded {
@@ -37,6 +43,22 @@ impl Founded {
         let level = Level::at_genesis(genesis.id);
         Self { genesis, layout, level }
     }
+
+    /// The cluster to which `folder` belongs, if there is one.
+    pub(super) fn load(folder: &Path) -> Result<Option<Self>, OpenError> {
+        let genesis = storage::genesis_of(folder)?;
+        let layout = load_layout(&folders::folder_when_free(folder)?)?;
+        Ok(genesis.map(|genesis| Self::new(genesis, layout)))
+    }
+
+    /// The cluster that an empty folder proposes, if there is one.
+    pub(super) fn proposed_in(folder: &Path) -> Result<Option<Self>, OpenError> {
+        let proposal = folder.join(PROPOSAL);
+        if !proposal.is_dir() {
+            return Ok(None);
+        }
+        Self::load(&proposal)
+    }
 }
 
 /// What a node with an empty folder knows of its cluster.
@@ -46,6 +68,8 @@ pub(super) struct Founders {
     others: Vec<NodeId>,
     /// The cluster that this node would found with the others.
     proposal: Option<Genesis>,
+    /// The groups of that cluster, if it has any.
+    layout: Option<Layout>,
     /// Whether its members were named, and not taken from the peers.
     is_named: bool,
     /// The last peer that could not be joined because of its release.
@@ -69,8 +93,19 @@ impl Founders {
             own,
             others,
             proposal,
+            layout: None,
             is_named: named.is_some(),
             outdated_peer: None,
+        })
+    }
+
+    /// Proposes a cluster with the members and groups of `model`. It gets an id of its own, since an
+    /// earlier cluster may have been founded from the same files.
+    pub(super) fn like(self, model: Founded) -> Result<Self, OpenError> {
+        let founders = Self::new(self.own, Some(&model.genesis.first.members), self.others.into_iter())?;
+        Ok(Self {
+            layout: model.layout,
+            ..founders
         })
     }
 
@@ -121,7 +156,7 @@ impl Founders {
             }
             if !has_cluster && missing.is_empty() && proposed.first() == Some(&self.own) {
                 tracing::info!(members = ?proposed, "every first member has an empty data directory; founding the cluster");
-                return Some(Founded::new(self.proposal.clone()?, None));
+                return Some(Founded::new(self.proposal.clone()?, self.layout.clone()));
             }
             if self.others.is_empty() {
                 return None;

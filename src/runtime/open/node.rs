@@ -40,7 +40,7 @@ use plimsoll_core::id::{ClusterId, NodeId};
 use plimsoll_core::thunk::Registry;
 use plimsoll_engine::engine::{Budget, Engine, LogWriter, Policy, Shape, Worker, enable_healing};
 use plimsoll_engine::replica::legacy::{admits_earlier_nodes, lift};
-use plimsoll_engine::replica::{StateOptions, load_layout, save_layout};
+use plimsoll_engine::replica::{StateOptions, save_layout};
 use plimsoll_protocol::config::{NodeConfig, Profile, Start};
 use plimsoll_protocol::host::Restart;
 
@@ -297,12 +297,16 @@ impl NodeBuilder {
             move || {
                 recovery::finish(&folder)?;
                 migration::migrate_node(&folder, own, is_alone, &registry)?;
-                let genesis = storage::genesis_of(&folder)?;
-                let layout = load_layout(&folders::folder_when_free(&folder)?)?;
-                Ok::<_, OpenError>(genesis.map(|genesis| Founded::new(genesis, layout)))
+                Founded::load(&folder)
             }
         });
         let kept = kept.await?;
+        if kept.is_none() {
+            let folder = folder.clone();
+            if let Some(model) = blocking::run(move || Founded::proposed_in(&folder)).await? {
+                founders = founders.like(model)?;
+            }
+        }
         let listening = endpoint.local_address().map_err(OpenError::Threads)?;
         let advertise = self.advertise.unwrap_or(Address::Socket(listening));
         let (handle, inbox) = inbox(own, self.profile.submissions_max);

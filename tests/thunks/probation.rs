@@ -1,9 +1,13 @@
 //! A thunk that is not deterministic aborts at its first call, on all replicas alike.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
+use plimsoll::action::{Action, ActionError, Failed, Run, action};
 use plimsoll::prelude::*;
 use plimsoll::runtime::SubmitError;
+use plimsoll::schedule::FAILURES;
+use plimsoll_core::action::steps::{Step, StepOf};
 
 use crate::shape::builder;
 
@@ -36,4 +40,61 @@ async fn calls_that_differ_abort_also_after_the_first_hundred_and_the_database_g
     }
     let stored = database.rows(ReadMode::Strict, CODES, Scan::forward(CODES.all(), 1_000));
     assert_eq!(stored.await.expect("all are sound").len(), 200);
+}
+
+#[thunk]
+fn book(tx: &mut Evaluation<'_>, is_valid: bool) -> Result<(), Abort> {
+    if !is_valid {
+        return Err(Abort::Refused("no such seat".into()));
+    }
+    tx.call(&print(0, true))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_that_abort_early_do_not_end_the_probation() {
+    let database = builder().replicas(3).table(CODES).thunk::<Book>();
+    let database = database.open().await.expect("it opens");
+    for _ in 0..150 {
+        database.submit(&book(false)).await.expect_err("it is invalid");
+    }
+    let error = database.submit(&book(true)).await.expect_err("its runs differ");
+    assert!(error.to_string().contains("not deterministic"), "{error}");
+}
+
+#[action(then = paid)]
+async fn pay(_: Run<'_, ()>, seat: u64) -> Result<u64, ActionError> {
+    Ok(seat)
+}
+
+#[thunk]
+fn paid(tx: &mut Evaluation<'_>, call: Pay, result: Result<u64, Failed>) -> Result<(), Abort> {
+    tx.call(&print(call.seat, result.is_ok()))
+}
+
+#[thunk]
+fn order(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
+    pay(0).enqueue(tx).map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_leases_of_an_action_do_not_end_the_probation_of_its_then() {
+    let database = builder().replicas(3).table(CODES).thunk::<Order>().action::<Pay>();
+    let database = database.open().await.expect("it opens");
+    for _ in 0..150 {
+        let renewal = StepOf::<Pay>::from(Step::Renew(Vec::new()));
+        database.submit(&renewal).await.expect("it commits");
+    }
+    database.submit(&order()).await.expect("it commits");
+    tokio::spawn(database.worker(()).action::<Pay>().run());
+    // The result becomes a job when `then` aborts, and that job fails too.
+    loop {
+        let codes = database.rows(ReadMode::Strict, CODES, Scan::forward(CODES.all(), 1));
+        assert_eq!(codes.await.expect("all are sound"), []);
+        let failures = database.rows(ReadMode::Strict, FAILURES, Scan::forward(FAILURES.all(), 1));
+        if let Some((_, failure)) = failures.await.expect("all are sound").pop() {
+            assert!(failure.error.contains("not deterministic"), "{failure:?}");
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
 }

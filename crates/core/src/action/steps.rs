@@ -16,13 +16,12 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::attempt::{AttemptEnd, Lease, Report};
 use super::definition::{Action, Failed};
 use crate::codec::call::decode_output;
-use crate::codec::decode_strictly;
 use crate::groups::Layout;
 use crate::key::Value;
 use crate::limits::{ACTIONS_IN_LEASE_MAX, EVALUATION_COST_MAX, OUTPUT_BYTES_MAX};
 use crate::thunk::action_queue::{ActionId, Pending, loss_of};
 use crate::thunk::action_tally::Tally;
-use crate::thunk::{Evaluation, Partitions, Registry, RegistryError, Restoring, Thunk, job};
+use crate::thunk::{Evaluation, Partitions, Readability, Registry, RegistryError, Restoring, Thunk, job};
 use crate::transaction::{Abort, ThunkId};
 
 /// A full lease outlasts the timeout by this much, so that the worker can receive it and report.
@@ -75,6 +74,19 @@ impl Step {
     /// Whether it begins attempts.
     pub fn is_lease(&self) -> bool {
         matches!(self, Self::Lease(_) | Self::Take { .. })
+    }
+
+    /// Whether it calls `then` with the output of a successful attempt.
+    pub fn delivers_output(&self) -> bool {
+        match self {
+            Self::Finish(report)
+            | Self::End {
+                report,
+                delivery: Delivery::Call,
+                ..
+            } => matches!(report.end, AttemptEnd::Output(_)),
+            _ => false,
+        }
     }
 
     fn needs_level_6(&self) -> bool {
@@ -426,7 +438,13 @@ fn parked(action: Pending, error: String) -> Pending {
 /// Whether a worker of this registry's program could run the action.
 pub fn can_run(registry: &Registry, action: &Pending) -> bool {
     let reads = registry.actions.get(action.name.as_str());
-    reads.is_some_and(|reads| reads(&action.arguments))
+    reads.is_some_and(|reads| reads(&action.arguments) == Readability::Whole)
+}
+
+/// Whether this program has the action, with arguments of another type.
+pub fn has_other_arguments(registry: &Registry, action: &Pending) -> bool {
+    let reads = registry.actions.get(action.name.as_str());
+    reads.is_some_and(|reads| reads(&action.arguments) == Readability::Unreadable)
 }
 
 impl Registry {
@@ -449,8 +467,7 @@ impl Registry {
             // A client that called it could make up the action's result.
             extended.make_internal(&ThunkId::of::<A::Then>());
         }
-        let reads = |arguments: &Value| decode_strictly::<A>(arguments).is_ok();
-        extended.actions.insert(A::NAME, reads);
+        extended.actions.insert(A::NAME, Readability::of::<A>);
         *self = extended;
         Ok(self)
     }

@@ -665,7 +665,7 @@ impl<C: Caller> Engine<C> {
         if let Some(thunk) = self.admission.claiming.on_reply(request, &reply) {
             return self.deploys.builds.count_miss(thunk);
         }
-        self.admission.probation.on_reply(&reply);
+        self.admission.probation.on_reply(request, &reply);
         match self.callers.take(request) {
             Some(Waiting::Submit(caller, ticket, since)) => {
                 let reply = self.deploys.builds.unless_void(reply, node, since);

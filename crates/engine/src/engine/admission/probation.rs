@@ -8,12 +8,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use plimsoll_core::action::steps::Step;
+use plimsoll_core::codec::decode_value;
+use plimsoll_core::id::RequestId;
 use plimsoll_core::record::{Rules, Seed};
 use plimsoll_core::thunk::Registry;
+use plimsoll_core::thunk::job::ACTION_PREFIX;
 use plimsoll_core::transaction::{Abort, Outcome, ThunkId, Transaction};
 use plimsoll_protocol::Reply;
 
-/// So many calls of a thunk are repeated after a start, and later one in so many.
+/// After a start, the calls of a thunk are repeated until so many have committed, and later one in
+/// so many. A call that waits or is refused proves nothing about the code behind that point.
 const FIRST_CALLS: u64 = 100;
 const SAMPLED_ONE_IN: u64 = 4_096;
 
@@ -29,6 +34,8 @@ pub(crate) struct Probation {
     /// The index of each in `thunks`, and that of the last one, which is often called again.
     indexes: BTreeMap<ThunkId, usize>,
     last: usize,
+    /// The open calls whose commit counts towards the end of a probation, with that index.
+    counting: BTreeMap<RequestId, usize>,
     /// The key from which this process derives seeds, and how many it has derived.
     pub(crate) secret: Seed,
     seeds: u64,
@@ -38,6 +45,8 @@ pub(crate) struct Probation {
 #[derive(Debug, Default)]
 struct Conduct {
     calls: u64,
+    /// How many calls have committed on probation.
+    commits: u64,
     /// Whether a call has aborted because its runs differed.
     has_differed: bool,
     /// Whether a run has drawn random numbers here, or a record has lacked a seed anywhere.
@@ -51,13 +60,14 @@ impl Probation {
             thunks: Vec::new(),
             indexes: BTreeMap::new(),
             last: 0,
+            counting: BTreeMap::new(),
             secret: Seed(u128::from(number).to_le_bytes()),
             seeds: 0,
         }
     }
 
     /// Adds to the header of a stamped call what it needs.
-    pub(crate) fn stamp(&mut self, registry: &Registry, transaction: &mut Transaction) {
+    pub(crate) fn stamp(&mut self, registry: &Registry, request: RequestId, transaction: &mut Transaction) {
         let call = &transaction.call;
         if transaction.header.rules < Rules::Level7 {
             return;
@@ -66,7 +76,7 @@ impl Probation {
             self.last = match self.indexes.get(&call.thunk) {
                 Some(index) => *index,
                 None if !call.is_of_program() && !call.is_switch() => return,
-                // These may run the steps of migrations, which their declaration has rehearsed.
+                // These rehearse the program's code themselves, which is cheaper than repeating a batch.
                 None if call.is_maintenance() => return self.seed(transaction),
                 None => {
                     self.indexes.insert(call.thunk.clone(), self.thunks.len());
@@ -78,8 +88,17 @@ impl Probation {
         let (_, conduct) = &mut self.thunks[self.last];
         conduct.calls += 1;
         let is_new = conduct.calls <= FIRST_CALLS;
-        if registry.has_probation() && (is_new || conduct.has_differed || conduct.calls % SAMPLED_ONE_IN == 0) {
-            transaction.header.repetitions = runs(registry.mean_time(&call.thunk), conduct.has_differed) - 1;
+        let is_unproven = conduct.commits < FIRST_CALLS;
+        if registry.has_probation() && (is_unproven || conduct.has_differed || conduct.calls % SAMPLED_ONE_IN == 0) {
+            let mut runs = runs(registry.mean_time(&call.thunk), conduct.has_differed);
+            if is_unproven && !is_new && !conduct.has_differed {
+                // A thunk that keeps aborting stays on probation, and must not slow the others much.
+                runs = runs.min(RUNS_MIN);
+            }
+            if is_unproven && is_proof(transaction) {
+                self.counting.insert(request, self.last);
+            }
+            transaction.header.repetitions = runs - 1;
         }
         // A record that lacks its seed is issued again, so a thunk that has long drawn nothing is
         // looked up only now and then.
@@ -104,7 +123,10 @@ impl Probation {
 
     /// Learns from the end of a call that this node has admitted.
     #[inline]
-    pub(crate) fn on_reply(&mut self, reply: &Reply) {
+    pub(crate) fn on_reply(&mut self, request: RequestId, reply: &Reply) {
+        if !self.counting.is_empty() {
+            self.count(request, reply);
+        }
         let Reply::Settled(settlement) = reply else { return };
         // A thunk can make up any abort, so only those that were called have an entry.
         match &settlement.outcome {
@@ -121,6 +143,25 @@ impl Probation {
             _ => {}
         }
     }
+
+    #[cold]
+    fn count(&mut self, request: RequestId, reply: &Reply) {
+        if let Some(index) = self.counting.remove(&request)
+            && let Reply::Settled(settlement) = reply
+            && let Outcome::Committed(_) = settlement.outcome
+        {
+            self.thunks[index].1.commits += 1;
+        }
+    }
+}
+
+/// Whether the commit of this call shows that the program's code has run. The thunk of an action
+/// also commits leases and failed attempts, any number of which may precede its first `then`.
+#[cold]
+fn is_proof(transaction: &Transaction) -> bool {
+    let call = &transaction.call;
+    !call.thunk.name.starts_with(ACTION_PREFIX)
+        || decode_value::<Step>(&call.arguments).is_ok_and(|step| step.delivers_output())
 }
 
 /// How often a call on probation is run.

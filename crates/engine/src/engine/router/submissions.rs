@@ -27,7 +27,7 @@ impl<C: Caller> Engine<C> {
         partition: Option<u64>,
     ) -> Option<protocol::Input> {
         let request = self.callers.wait(&mut self.cx, waiting);
-        if let Err(refusal) = self.stamp(&mut transaction) {
+        if let Err(refusal) = self.stamp(request, &mut transaction) {
             self.on_reply(step, request, Reply::Refused(refusal));
             return None;
         }
@@ -46,7 +46,7 @@ impl<C: Caller> Engine<C> {
     /// Submits a transaction of the engine's own.
     pub(super) fn submit(&mut self, step: &mut Step<'_, C>, waiting: Waiting<C>, mut transaction: Transaction) {
         let request = self.callers.wait(&mut self.cx, waiting);
-        if let Err(refusal) = self.stamp(&mut transaction) {
+        if let Err(refusal) = self.stamp(request, &mut transaction) {
             return self.on_reply(step, request, Reply::Refused(refusal));
         }
         let input = self.enter(request, transaction, None);
@@ -55,9 +55,9 @@ impl<C: Caller> Engine<C> {
 
     /// Fills in the header of a transaction, apart from its placement.
     #[inline]
-    fn stamp(&mut self, transaction: &mut Transaction) -> Result<(), Refusal> {
+    fn stamp(&mut self, request: RequestId, transaction: &mut Transaction) -> Result<(), Refusal> {
         self.deploys.builds.stamp(&self.cx, transaction)?;
-        self.admission.probation.stamp(&self.cx.registry, transaction);
+        self.admission.probation.stamp(&self.cx.registry, request, transaction);
         Ok(())
     }
 

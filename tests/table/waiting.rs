@@ -11,6 +11,7 @@ use plimsoll::table::catalog::TABLES;
 use serde::{Deserialize, Serialize};
 
 use super::{STRICT, all, also_with_groups, builder, until};
+use crate::loopback::{Cluster, PATIENCE};
 
 const ROWS: u64 = 3_000;
 const PRICES: Table<u64, u64> = Table::new("prices");
@@ -93,12 +94,82 @@ async fn a_failed_migration_keeps_its_tables_until_a_tool_has_corrected_the_row(
     assert!(error.contains("migration cents has passed"), "{error}");
 
     let database = shop(folder.path(), migrating()).open().await.unwrap();
-    database.submit(&PRICES.putting(ROWS - 10, &3).unwrap()).await.unwrap();
+    let tool = database.bypassing_migrations();
+    assert_eq!(tool.row(STRICT, PRICES, ROWS - 10).await, Ok(Some(0)));
+    tool.submit(&PRICES.putting(ROWS - 10, &3).unwrap()).await.unwrap();
     database.shutdown().await;
     let database = shop(folder.path(), migrating()).open().await.unwrap();
     database.table_ready("prices").await.unwrap();
     assert_eq!(database.query(&last_price()).await.unwrap(), Some(300));
     assert!(all(&database, PRICES).await.iter().all(|(_, cents)| *cents == 300));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn typed_reads_and_writes_of_a_handle_wait_for_a_failed_migration() {
+    let folder = stocked(Some(ROWS - 10)).await;
+    let impatient = shop(folder.path(), PRICES.migrating([("cents", to_cents)])).deadline(Duration::from_secs(2));
+    let database = impatient.open().await.unwrap();
+    database.table_ready("prices").await.unwrap_err();
+    let all_prices = || Scan::forward(PRICES.all(), usize::MAX);
+    let (put, delete) = (PRICES.putting(ROWS - 1, &250).unwrap(), COPIES.deleting(0));
+    let snapshot = database.snapshot(STRICT).await.unwrap();
+    let mut streamed = snapshot.rows(PRICES, all_prices());
+    let (row, copy, rows, count, streamed, put, delete) = tokio::join!(
+        database.row(STRICT, PRICES, ROWS - 1),
+        database.row(ReadMode::Snapshot, COPIES, ROWS - 1),
+        database.rows(STRICT, PRICES, all_prices()),
+        database.count(STRICT, PRICES, all_prices()),
+        streamed.next(),
+        database.submit(&put),
+        database.submit(&delete),
+    );
+    for error in [row.err(), copy.err(), rows.err(), count.err(), streamed.err()] {
+        let error = error.expect("the read waits").to_string();
+        assert!(error.contains("is still being built, migrated"), "{error}");
+    }
+    assert!(waits(put) && waits(delete));
+    let tool = database.bypassing_migrations();
+    assert_eq!(tool.row(STRICT, PRICES, ROWS - 1).await, Ok(Some(3)));
+    database.submit(&OTHERS.putting(1, &1).unwrap()).await.unwrap();
+    assert_eq!(database.row(STRICT, OTHERS, 1).await, Ok(Some(1)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn typed_calls_of_a_client_and_of_a_node_go_on_when_the_migration_has_ended() {
+    let cluster = Cluster::begun("table-migration", 1, 1, crate::shape::cluster(1));
+    let node = |prices: Definition| {
+        let node = cluster.node(1, cluster.credentials(Some(1))).deadline(PATIENCE);
+        node.table(prices).table(COPIES).thunk::<Stock>()
+    };
+    let migrating = || PRICES.migrating([("cents", to_cents)]);
+    let database = node(PRICES.into()).open().await.unwrap();
+    database.submit(&stock()).await.unwrap();
+    let client = Plimsoll::remote(cluster.credentials(None)).node(1, cluster.address(1));
+    let client = client.deadline(PATIENCE).table(migrating()).open().await.unwrap();
+    // The client is ahead of the cluster, which has not heard of its migration.
+    let (read, put) = (
+        client.row(STRICT, PRICES, ROWS - 2),
+        PRICES.putting(ROWS - 1, &250).unwrap(),
+    );
+    let deploy = async {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        database.shutdown().await;
+        let mut opened = None;
+        until("the address is free", async || {
+            opened = node(migrating()).open().await.ok();
+            opened.is_some()
+        })
+        .await;
+        let database = opened.unwrap();
+        assert_eq!(database.row(STRICT, PRICES, ROWS - 2).await, Ok(Some(300)));
+        database
+    };
+    let (read, put, database) = tokio::join!(read, client.submit(&put), deploy);
+    assert_eq!(read, Ok(Some(300)));
+    put.unwrap();
+    assert_eq!(database.row(STRICT, PRICES, ROWS - 1).await, Ok(Some(250)));
+    client.shutdown().await;
+    database.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -133,6 +204,71 @@ async fn a_step_that_is_not_deterministic_is_refused_before_it_changes_a_row() {
     })]);
     let database = shop(folder.path(), drawn).open().await.unwrap();
     assert_eq!(database.table_ready("prices").await.unwrap().migrations[0].rows, ROWS);
+}
+
+const TICKETS: Table<u64, (u64, Option<u128>)> = Table::new("tickets");
+const BY_CODE: Table<u128, ()> = Table::new("tickets.by-code");
+
+/// Only one ticket, near the end, lacks its code.
+#[thunk]
+fn issue(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
+    (0..ROWS).try_for_each(|id| TICKETS.put(tx, id, &(3, (id != ROWS - 10).then_some(7))))
+}
+
+/// Nothing is evaluated twice, as in a release build.
+async fn box_office(folder: &Path, tickets: impl Into<Definition>) -> Plimsoll {
+    let builder = builder().folder(folder).replicas(3).evaluate_once();
+    builder.table(tickets).table(OTHERS).open().await.unwrap()
+}
+
+async fn issued() -> tempfile::TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    let database = builder().folder(folder.path()).replicas(3).table(TICKETS);
+    let database = database.thunk::<Issue>().open().await.unwrap();
+    database.submit(&issue()).await.unwrap();
+    database.shutdown().await;
+    folder
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_step_that_differs_only_for_a_late_row_fails_on_all_replicas_and_can_be_corrected() {
+    let folder = issued().await;
+    // It changes every row, so the first ones that it writes show nothing.
+    let random = TICKETS.migrating([("codes", |tx, id, (euros, code)| {
+        let code = code.unwrap_or_else(|| uuid::Uuid::new_v4().as_u128());
+        TICKETS.put(tx, id, &(100 * euros, Some(code)))
+    })]);
+    let database = box_office(folder.path(), random).await;
+    let error = database.table_ready("tickets").await.unwrap_err().to_string();
+    assert!(error.contains("codes of table tickets is not deterministic"), "{error}");
+    database.submit(&OTHERS.putting(0, &1).unwrap()).await.unwrap();
+    database.shutdown().await;
+
+    let drawn = TICKETS.migrating([("codes", |tx, id, (euros, code)| {
+        let code = code.unwrap_or_else(|| tx.uuid().as_u128());
+        TICKETS.put(tx, id, &(100 * euros, Some(code)))
+    })]);
+    let database = box_office(folder.path(), drawn).await;
+    assert_eq!(database.table_ready("tickets").await.unwrap().migrations[0].rows, ROWS);
+    let tickets = all(&database, TICKETS).await;
+    assert!(tickets.iter().all(|(_, (cents, code))| *cents == 300 && code.is_some()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_index_rule_that_differs_only_for_a_late_row_fails_its_build_on_all_replicas() {
+    const INDEXED: plimsoll::table::IndexedTable<u64, (u64, Option<u128>)> = Table::new("tickets")
+        .indexed(|_, (_, code): &(u64, Option<u128>), entries| {
+            if code.is_none() {
+                entries.add(BY_CODE, uuid::Uuid::new_v4().as_u128());
+            }
+        })
+        .declaring(&[BY_CODE.index(1)]);
+    let folder = issued().await;
+    let indexing = builder().folder(folder.path()).replicas(3).evaluate_once();
+    let error = indexing.table(INDEXED).open().await.unwrap_err().to_string();
+    assert!(error.contains("rule of table tickets is not deterministic"), "{error}");
+    let database = box_office(folder.path(), TICKETS).await;
+    database.submit(&OTHERS.putting(0, &1).unwrap()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -240,6 +376,8 @@ async fn a_short_list_goes_at_once_and_only_that_can_be_refilled_in_the_same_tra
 also_with_groups!(
     a_database_opens_with_its_migration_done,
     a_failed_migration_keeps_its_tables_until_a_tool_has_corrected_the_row,
+    a_step_that_differs_only_for_a_late_row_fails_on_all_replicas_and_can_be_corrected,
+    typed_reads_and_writes_of_a_handle_wait_for_a_failed_migration,
     one_migration_runs_at_a_time,
     a_row_that_is_written_after_delete_later_stays,
     a_short_list_goes_at_once_and_only_that_can_be_refilled_in_the_same_transaction,

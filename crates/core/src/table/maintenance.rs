@@ -18,6 +18,7 @@ use super::catalog::{self, INDEXES, TABLES, TableState};
 use super::declaration::Declare;
 use super::definition::Definition;
 use super::entries::IndexEntries;
+use super::rehearsal::RowKinds;
 use super::schema::{Entry, Schema};
 use super::writing::{link, owner_of};
 use super::{KeyType, Taken, name_in, range_of};
@@ -100,6 +101,10 @@ impl Definition {
             _ if is_batch => return Ok(()),
             stored => self.declare(evaluation, stored, &Declare::of(arguments))?,
         };
+        if !is_batch {
+            // The program may have other steps and rules now.
+            entry.lineage.rehearsed = RowKinds::default();
+        }
         self.save_indexes(evaluation, &entry)?;
         let is_filling = is_batch && entry.is_filling() && !evaluation.has_groups();
         let mut until = evaluation.cost() + if is_filling { FILLING_TIMES * cost } else { cost };
@@ -210,6 +215,7 @@ impl Definition {
             Some(_) if !evaluation.has_groups() => many_of(evaluation, table, &mut entry.state.next)?,
             _ => next_of(evaluation, table, &mut entry.state.next)?,
         };
+        let is_rehearsed = self.has_handwritten_rule && entry.is_rehearsed() && !entry.state.is_cleaning;
         for (key, value) in &found {
             if entry.state.is_cleaning {
                 self.clean(evaluation, key, value, &entry.state)?;
@@ -217,9 +223,12 @@ impl Definition {
                 && let Some(entries) = self.rows.add_entries((key, value), IndexEntries::only_in(indexes))
                 && link(evaluation, (key, value), entries)?
             {
-                continue;
+                // The row needs no other check.
             } else if let Err(abort) = self.pass(evaluation, (key, value), entry) {
                 self.note_problem(evaluation, key, abort, &mut entry.state)?;
+            }
+            if is_rehearsed {
+                self.rehearse_rule(evaluation, (key, value), &mut entry.lineage.rehearsed)?;
             }
         }
         let state = &mut entry.state;
@@ -324,6 +333,7 @@ impl Definition {
     /// A row with a problem has got none of its entries, so no new index is complete then.
     fn end_pass(&self, Entry { state, schema, lineage }: &mut Entry) {
         let passed = state.building.take();
+        lineage.rehearsed = RowKinds::default();
         schema.iter_mut().for_each(|schema| schema.is_filling = false);
         if !state.problems.is_empty() {
             return;
@@ -333,6 +343,7 @@ impl Definition {
             .lapsed_indexes
             .retain(|name| state.indexes.iter().all(|index| index.name != *name));
         lineage.has_present_type = false;
+        lineage.has_unchecked_keys = false;
         state.is_described = true;
         if let Some(schema) = schema {
             schema.is_on_trial = false;

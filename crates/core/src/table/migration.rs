@@ -13,15 +13,13 @@ use super::catalog::{self, MigrationState, TABLES, TableState};
 use super::definition::{Definition, ForRow};
 use super::maintenance::next_of;
 use super::range_of;
+use super::rehearsal::RowKinds;
 use super::schema::Entry;
 use crate::codec::{self, decode_value};
 use crate::key::{Key, Value};
 use crate::record::Rules;
 use crate::thunk::{Direction, Evaluation};
 use crate::transaction::Abort;
-
-/// So often a step is tried on the first row. Replicas judge alone, so they must all see it differ.
-const REHEARSALS: usize = 8;
 
 /// What every call of a program needs to know of a table with migrations.
 struct Progress {
@@ -139,7 +137,7 @@ impl Definition {
 
     /// Tries the steps of the migrations that have not begun on the table's first row, without any
     /// effect. So the tables that they fill are taken before a call can find them empty, and a step
-    /// that is not deterministic is refused before it splits the replicas.
+    /// that is not deterministic for that row keeps the program from being deployed.
     pub(super) fn rehearse_migration(&self, evaluation: &mut Evaluation<'_>, entry: &mut Entry) -> Result<(), Abort> {
         let Entry { state, lineage, .. } = entry;
         if !codec::follows(Rules::Level7) {
@@ -150,22 +148,14 @@ impl Definition {
             let Some((row, value)) = evaluation.scan(&range_of(self.name), 1, Direction::Forward)?.pop() else {
                 break;
             };
-            let (step, mut touched) = (self.step_of(migration), BTreeSet::new());
-            let mut rehearse = || {
-                let run = |evaluation: &mut Evaluation<'_>| step(evaluation, &row, &value);
-                evaluation.with_privilege(false, |evaluation| {
-                    evaluation.taking(&mut touched, |evaluation| evaluation.rehearse(run))
-                })
-            };
+            let step = (migration.name.as_str(), self.step_of(migration));
+            let mut touched = BTreeSet::new();
             // A step that fails does so again in its first batch, which reports that.
-            let first = rehearse();
-            if !first.has_failed && (1..REHEARSALS).any(|_| rehearse() != first) {
-                return Err(Abort::Refused(format!(
-                    "migration {} of table {} is not deterministic, so replicas would diverge; use now() for the \
-                     time, and rng() and uuid() for randomness",
-                    migration.name, self.name
-                )));
-            }
+            evaluation.with_privilege(false, |evaluation| {
+                evaluation.taking(&mut touched, |evaluation| {
+                    self.rehearse_step(evaluation, step, (&row, &value))
+                })
+            })?;
             if self.takes_tables() {
                 lineage.taken.extend(touched);
             }
@@ -188,6 +178,7 @@ impl Definition {
 
     /// Takes the first unfinished migration a few rows further.
     pub(super) fn migrate(&self, evaluation: &mut Evaluation<'_>, entry: &mut Entry) -> Result<(), Abort> {
+        let is_rehearsed = entry.is_rehearsed();
         let Entry { state, lineage, .. } = entry;
         let Some(migration) = state.migrations.iter_mut().find(|migration| !migration.is_done) else {
             return Ok(());
@@ -197,12 +188,21 @@ impl Definition {
             // The step may have changed this row when it had the one before.
             if let Some(value) = evaluation.get(&row)? {
                 evaluation.with_privilege(false, |evaluation| {
-                    evaluation.taking(&mut touched, |evaluation| step(evaluation, &row, &value))
+                    evaluation.taking(&mut touched, |evaluation| {
+                        if !is_rehearsed {
+                            return step(evaluation, &row, &value);
+                        }
+                        let step = (migration.name.as_str(), step);
+                        self.run_step(evaluation, step, (&row, &value), &mut lineage.rehearsed)
+                    })
                 })?;
                 migration.rows += 1;
             }
         }
         migration.is_done = migration.next.is_none();
+        if migration.is_done {
+            lineage.rehearsed = RowKinds::default();
+        }
         if state.migrations.iter().all(|migration| migration.is_done) {
             lineage.taken.clear();
         } else if self.takes_tables() {

@@ -34,6 +34,7 @@ pub mod number;
 pub mod own;
 mod partition;
 pub(crate) mod recent;
+mod rehearsal;
 mod remembered;
 mod rewriting;
 mod row_key;
@@ -138,6 +139,8 @@ pub struct Table<K, V, I = ()> {
     /// The fields of a derived row, and those of them that make its key.
     row_fields: &'static [&'static str],
     key_row_fields: &'static [&'static str],
+    /// Appends the encoding of a derived row's own key.
+    encode_own_key: Option<fn(&V, &mut Vec<u8>)>,
     partition: Option<fn() -> partition::Component>,
     version: u32,
     older: Older<V>,
@@ -352,6 +355,7 @@ impl<K, V> Table<K, V> {
             key_enums: K::list_enums,
             row_fields: &[],
             key_row_fields: &[],
+            encode_own_key: None,
             partition: None,
             version: 1,
             older: Older::NONE,

@@ -9,6 +9,7 @@ use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::catalog::{MigrationState, TableState, indexes_of, state_of};
+use super::rehearsal::RowKinds;
 use super::row_key::RowKey;
 use crate::codec;
 use crate::key::Value;
@@ -90,6 +91,10 @@ pub(super) struct Lineage {
     pub(super) rule_checked_by: Option<u64>,
     /// The enums in the keys of the table and its indexes, by which tools read a variant's name.
     pub(super) variants: Variants,
+    /// Whether names in the table's key have changed, and no build has found the rows' keys intact.
+    pub(super) has_unchecked_keys: bool,
+    /// Empty unless a build or a migration is under way.
+    pub(super) rehearsed: RowKinds,
 }
 
 /// The hash of the outline of a table's row type.
@@ -111,9 +116,11 @@ impl Serialize for Lineage {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let is_of_level_7 = self.row_key.is_some()
             || !self.taken.is_empty()
+            || self.has_unchecked_keys
             || self.rule_checked_by.is_some()
-            || !self.variants.is_empty();
-        let mut fields = serializer.serialize_struct("Lineage", if is_of_level_7 { 7 } else { 3 })?;
+            || !self.variants.is_empty()
+            || self.rehearsed != RowKinds::default();
+        let mut fields = serializer.serialize_struct("Lineage", if is_of_level_7 { 9 } else { 3 })?;
         fields.serialize_field("conversions", &self.conversions)?;
         fields.serialize_field("has_present_type", &self.has_present_type)?;
         fields.serialize_field("lapsed_indexes", &self.lapsed_indexes)?;
@@ -122,6 +129,8 @@ impl Serialize for Lineage {
             fields.serialize_field("taken", &self.taken)?;
             fields.serialize_field("rule_checked_by", &self.rule_checked_by)?;
             fields.serialize_field("variants", &self.variants)?;
+            fields.serialize_field("has_unchecked_keys", &self.has_unchecked_keys)?;
+            fields.serialize_field("rehearsed", &self.rehearsed)?;
         }
         fields.end()
     }
@@ -159,6 +168,8 @@ pub struct Evidence {
     pub(super) is_on_trial: bool,
     /// See [`Lineage::has_present_type`].
     pub(super) has_present_type: bool,
+    /// See [`Lineage::has_unchecked_keys`].
+    pub(super) has_unchecked_keys: bool,
 }
 
 /// A table's row of the catalog, unpacked.
@@ -179,6 +190,7 @@ impl Entry {
         Evidence {
             is_on_trial: self.schema.as_ref().is_some_and(|schema| schema.is_on_trial),
             has_present_type: self.lineage.has_present_type,
+            has_unchecked_keys: self.lineage.has_unchecked_keys,
         }
     }
 
@@ -189,6 +201,11 @@ impl Entry {
             .drain(..usize::from(schema.is_some()) + usize::from(lineage.is_some()));
         let lineage = lineage.unwrap_or_default();
         Self { state, schema, lineage }
+    }
+
+    /// Whether the program's steps and rules are [rehearsed](super::rehearsal).
+    pub(super) fn is_rehearsed(&self) -> bool {
+        self.schema.is_some() && codec::follows(crate::record::Rules::Level7)
     }
 
     pub(super) fn pack(&self) -> TableState {

@@ -117,6 +117,11 @@ impl<'a> Annexed<'a> {
             .is_some_and(|details| details.is_textual || details.is_compact)
     }
 
+    /// A hash of which parts it has, whatever their contents.
+    pub(crate) fn hash_of_parts(&self) -> u64 {
+        xxhash_rust::xxh3::xxh3_64(self.description)
+    }
+
     /// Whether both have the same parts, whatever their contents.
     pub(crate) fn looks_like(&self, other: &Annexed<'_>) -> bool {
         self.description == other.description && (self.links == other.links || self.details() == other.details())

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Evaluation;
+use super::lineage::Lineage;
+use super::random::Draws;
 use crate::key::{Key, Value};
 use crate::table::name_in;
 use crate::thunk::job::OWN_PREFIX;
@@ -19,8 +21,16 @@ pub(super) enum Locks {
 /// What a rehearsal would have done.
 #[derive(PartialEq)]
 pub(crate) struct Rehearsed {
-    pub(crate) has_failed: bool,
-    pub(crate) writes: BTreeMap<Key, Option<Value>>,
+    has_failed: bool,
+    writes: BTreeMap<Key, Option<Value>>,
+}
+
+/// What undoing some work must restore, apart from its cost and any fault.
+struct Savepoint {
+    undo: usize,
+    jobs: u32,
+    draws: Option<Box<Draws>>,
+    lineage: Option<Box<Lineage>>,
 }
 
 impl Evaluation<'_> {
@@ -66,18 +76,70 @@ impl Evaluation<'_> {
 
     /// Does something, and then undoes its writes, its cost, its draws and any fault.
     pub(crate) fn rehearse(&mut self, work: impl FnOnce(&mut Self) -> Result<(), Abort>) -> Rehearsed {
-        let (savepoint, calls, jobs) = (self.undo.len(), self.calls, self.jobs);
-        let (fault, draws, lineage) = (self.fault.clone(), self.draws.clone(), self.lineage.clone());
+        let savepoint = self.savepoint();
+        let calls = self.calls;
+        let fault = self.fault.clone();
         let thunk = self.thunk.clone();
         self.calls = calls + 1;
         let result = self.free_of_charge(|this| crate::thunk::catch(|| work(this)));
         let has_failed = !matches!(result, Ok(Ok(()))) || self.fault != fault;
-        let written = self.undo[savepoint..].iter();
+        let written = self.undo[savepoint.undo..].iter();
         let writes = written.map(|(key, _)| (key.clone(), self.writes.get(key).cloned().flatten()));
         let writes = writes.collect();
-        self.roll_back(savepoint);
-        (self.calls, self.jobs, self.thunk) = (calls, jobs, thunk);
-        (self.fault, self.draws, self.lineage) = (fault, draws, lineage);
+        self.return_to(savepoint);
+        (self.calls, self.thunk, self.fault) = (calls, thunk, fault);
         Rehearsed { has_failed, writes }
+    }
+
+    /// Does something, and returns whether it was kept. It is undone like a rehearsal if it returns
+    /// an error, or unless `is_kept` agrees, which gets the number of its writes.
+    ///
+    /// # Errors
+    ///
+    /// The transaction has a fault, which is never undone.
+    pub(crate) fn tentatively(
+        &mut self,
+        work: impl FnOnce(&mut Self) -> Result<(), Abort>,
+        is_kept: impl FnOnce(&Self, usize) -> bool,
+    ) -> Result<bool, Abort> {
+        let savepoint = self.savepoint();
+        let calls = self.calls;
+        let cost = self.cost();
+        self.calls = calls + 1;
+        let result = work(self);
+        self.calls = calls;
+        if self.fault.is_some() {
+            return result.map(|()| true);
+        }
+        let is_kept = result.is_ok() && is_kept(self, self.undo.len() - savepoint.undo);
+        if !is_kept {
+            self.return_to(savepoint);
+            self.view.refund(cost);
+        }
+        if calls == 0 {
+            self.undo.clear();
+        }
+        Ok(is_kept)
+    }
+
+    /// The value that this transaction has put at `key`.
+    pub(crate) fn own_write(&self, key: &Key) -> Option<&Value> {
+        self.writes.get(key)?.as_ref()
+    }
+
+    fn savepoint(&self) -> Savepoint {
+        Savepoint {
+            undo: self.undo.len(),
+            jobs: self.jobs,
+            draws: self.draws.clone(),
+            lineage: self.lineage.clone(),
+        }
+    }
+
+    fn return_to(&mut self, savepoint: Savepoint) {
+        self.roll_back(savepoint.undo);
+        self.jobs = savepoint.jobs;
+        self.draws = savepoint.draws;
+        self.lineage = savepoint.lineage;
     }
 }

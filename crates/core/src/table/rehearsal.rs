@@ -1,0 +1,119 @@
+//! Finds a migration's step or an index's rule that is not deterministic, before it splits the
+//! replicas.
+//!
+//! Repeating such code for every row would multiply the cost of a pass, and the first rows alone
+//! prove little, because a backfill takes its random branch only for the rows that lack a value. So
+//! the code is repeated for the first row of each kind, where a kind is a cheap sign of the branch
+//! that was taken. Tests: `tests/table/waiting.rs`.
+
+use serde::{Deserialize, Serialize};
+
+use super::definition::{Definition, ForRow};
+use super::entries::IndexEntries;
+use crate::codec::Annexed;
+use crate::key::{Key, Value};
+use crate::thunk::Evaluation;
+use crate::transaction::Abort;
+
+/// So often the code runs for one row. Replicas judge alone, so they must all see it differ.
+const REHEARSALS: usize = 8;
+
+/// The kinds of rows that the present pass or migration has rehearsed.
+///
+/// Each sign has a set of its own, so that one with many values cannot crowd out the others. The
+/// sets are bitmaps, which bounds the number of rehearsals however large the table is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct RowKinds {
+    /// By the number of writes, and whether the row itself has changed.
+    effects: u128,
+    /// By the change in the row's length.
+    growths: u128,
+    /// By the options, variants and lengths of lists in the row as it was.
+    parts: u128,
+}
+
+impl RowKinds {
+    /// Adds a row for which the code has made so many `writes`, among them perhaps the row's new
+    /// value. Returns whether it is the first of its kind.
+    fn insert(&mut self, before: &Value, after: Option<&Value>, writes: usize) -> bool {
+        let bit = |number: u64| 1_u128 << (number % u64::from(u128::BITS));
+        let known = *self;
+        let after = after.unwrap_or(before);
+        self.effects |= bit(2 * writes as u64 + u64::from(after != before));
+        self.growths |= bit(after.as_bytes().len().wrapping_sub(before.as_bytes().len()) as u64);
+        self.parts |= bit(Annexed::of(before.as_bytes()).map_or(0, |row| row.hash_of_parts()));
+        *self != known
+    }
+}
+
+impl Definition {
+    /// Runs the step of a migration for one row.
+    pub(super) fn run_step(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        (migration, step): (&str, &ForRow),
+        (row, value): (&Key, &Value),
+        rehearsed: &mut RowKinds,
+    ) -> Result<(), Abort> {
+        let is_kept = evaluation.tentatively(
+            |evaluation| step(evaluation, row, value),
+            |evaluation, writes| !rehearsed.insert(value, evaluation.own_write(row), writes),
+        )?;
+        if is_kept {
+            return Ok(());
+        }
+        // An error is rehearsed too, because other replicas may not have got it.
+        self.rehearse_step(evaluation, (migration, step), (row, value))?;
+        step(evaluation, row, value)
+    }
+
+    /// Tries a step on one row without any effect, and fails only if its runs differ.
+    pub(super) fn rehearse_step(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        (migration, step): (&str, &ForRow),
+        (row, value): (&Key, &Value),
+    ) -> Result<(), Abort> {
+        let mut rehearse = || evaluation.rehearse(|evaluation| step(evaluation, row, value));
+        let first = rehearse();
+        if (1..REHEARSALS).all(|_| rehearse() == first) {
+            return Ok(());
+        }
+        // The row is not named, because replicas may notice at different ones.
+        Err(Abort::Refused(format!(
+            "migration {migration} of table {} is not deterministic, so replicas would diverge; use now() for the \
+             time, and rng() and uuid() for randomness",
+            self.name
+        )))
+    }
+
+    /// Fails if a build has just given this row entries that the rule does not always give it.
+    pub(super) fn rehearse_rule(
+        &self,
+        evaluation: &Evaluation<'_>,
+        (row, value): (&Key, &Value),
+        rehearsed: &mut RowKinds,
+    ) -> Result<(), Abort> {
+        // A row lists its entries, so it is written whenever it gets any.
+        let Some(written) = evaluation.own_write(row) else {
+            return Ok(());
+        };
+        let links = Annexed::of(written.as_bytes()).map_or(0, |written| written.link_bytes().count());
+        if !rehearsed.insert(value, None, links) {
+            return Ok(());
+        }
+        let entries = || self.rows.add_entries((row, value), IndexEntries::default());
+        let Some(first) = entries() else {
+            return Ok(());
+        };
+        let is_same = |other: IndexEntries| other.end() == first.end() && other.iter().eq(first.iter());
+        if (1..REHEARSALS).all(|_| entries().is_some_and(is_same)) {
+            return Ok(());
+        }
+        Err(Abort::Refused(format!(
+            "the index rule of table {} is not deterministic, so replicas would diverge; compute the entries from \
+             the row alone",
+            self.name
+        )))
+    }
+}

@@ -60,6 +60,64 @@ fn everything(numbers: &[u16], inserted: &[u16]) -> Everything {
     }
 }
 
+/// A fixed hasher in each form of enum that serde hands over with the collection's type.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct InEnums {
+    internal: Internal,
+    adjacent: Adjacent,
+    untagged: Untagged,
+    #[serde(flatten)]
+    flat_tagged: Internal,
+    #[serde(flatten)]
+    flat_newtype: Newtype,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Collections {
+    set: HashSet<u16, Fixed>,
+    map: HashMap<String, u16, Fixed>,
+    list: Vec<u16>,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "type")]
+enum Internal {
+    Fields { set: HashSet<u16, Fixed> },
+    Wrapped(Collections),
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "type", content = "content")]
+enum Adjacent {
+    Fields { all: Collections },
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+enum Untagged {
+    Fields { all: Collections },
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+enum Newtype {
+    Wrapped(Collections),
+}
+
+fn in_enums(numbers: &[u16], inserted: &[u16]) -> InEnums {
+    let all = Collections {
+        set: inserted.iter().copied().collect(),
+        map: inserted.iter().map(|number| (number.to_string(), *number)).collect(),
+        list: numbers.to_vec(),
+    };
+    InEnums {
+        internal: Internal::Wrapped(all.clone()),
+        adjacent: Adjacent::Fields { all: all.clone() },
+        untagged: Untagged::Fields { all: all.clone() },
+        flat_tagged: Internal::Fields { set: all.set.clone() },
+        flat_newtype: Newtype::Wrapped(all),
+    }
+}
+
 /// Writes itself as a JSON object does with `preserve_order`.
 struct Ordered(Vec<(String, Json)>);
 
@@ -112,6 +170,14 @@ proptest! {
         let encoded = encode_value(&value).unwrap();
         prop_assert_eq!(&encoded, &encode_value(&everything(&numbers, &shuffled)).unwrap());
         prop_assert_eq!(decode_value::<Everything>(&encoded).unwrap(), value);
+    }
+
+    #[test]
+    fn a_fixed_hasher_within_an_enum_has_one_encoding((numbers, shuffled) in in_two_orders()) {
+        let value = in_enums(&numbers, &numbers);
+        let encoded = encode_value(&value).unwrap();
+        prop_assert_eq!(&encoded, &encode_value(&in_enums(&numbers, &shuffled)).unwrap());
+        prop_assert_eq!(decode_value::<InEnums>(&encoded).unwrap(), value);
     }
 
     #[test]

@@ -165,6 +165,9 @@ pub(super) fn complete<'k>(
 /// A tagged or flattened enum hides the type of a collection, and one that keeps the order of
 /// insertion must not be sorted. The more `entries` the smallest has, the fewer trials tell the two
 /// kinds apart.
+///
+/// A hidden collection with a fixed hasher stays as it is. Its order may well survive every trial,
+/// and where its elements collide it follows their insertion, exactly as in an `IndexSet`.
 fn in_one_order(
     draft: &Draft,
     details: Option<Details<'_>>,

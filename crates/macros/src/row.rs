@@ -140,7 +140,9 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
             type Key = #kind;
 
             const TABLE: ::plimsoll::table::Table<Self::Key, Self> = ::plimsoll::table::Table::new(#table)
-                .keyed_by(&[#(#key_names),*], &[#(#field_names),*])
+                .keyed_by(&[#(#key_names),*], &[#(#field_names),*], |row: &Self, bytes| {
+                    <Self::Key as ::plimsoll::table::TableKey>::encode(::plimsoll::table::Row::key(row), bytes);
+                })
                 #partition #(#older)*
                 #with_rule;
 

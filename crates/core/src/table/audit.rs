@@ -68,6 +68,9 @@ pub(super) trait Rows: Send + Sync {
     fn erased(&self) -> AnyTable<'_>;
     fn check_key(&self, row: &Key, value: &Value) -> Result<(), RowError>;
     fn check(&self, row: &Key, value: &Value) -> Result<(), RowError>;
+    /// Appends the encoding of the key that a stored row has by its fields. Returns `false` if the
+    /// row is not derived, or cannot be read.
+    fn encode_own_key(&self, row: &Key, value: &Value, bytes: &mut Vec<u8>) -> bool;
     /// Adds the entries of a stored row; `None` if it cannot be read.
     fn add_entries(&self, row: (&Key, &Value), entries: IndexEntries) -> Option<IndexEntries>;
     /// Gives a row the entries that it should have. Its value becomes `new`, or else its encoding
@@ -106,6 +109,14 @@ where
 
     fn check(&self, row: &Key, value: &Value) -> Result<(), RowError> {
         self.decode_row(row, value).map(drop)
+    }
+
+    fn encode_own_key(&self, row: &Key, value: &Value, bytes: &mut Vec<u8>) -> bool {
+        let (Some(encode), Ok(value)) = (self.encode_own_key, self.decode_value(row, value)) else {
+            return false;
+        };
+        encode(&value, bytes);
+        true
     }
 
     fn repair(

@@ -20,9 +20,8 @@ impl Definition {
     /// types.
     pub fn is_unchanged_in(&self, state: &TableState) -> bool {
         let lineage = Lineage::of(state).unwrap_or_default();
+        let has_same_key = !self.renames_key(&lineage) && self.lacks_variants(&lineage).next().is_none();
         let has_same_conversions = lineage.conversions.is_none_or(|listed| listed == self.earlier_outlines);
-        let keys = lineage.row_key.zip(self.row_key.as_ref());
-        let has_same_key = keys.is_none_or(|(stored, own)| stored.fields == own.fields);
         self.is_entered_as(state) && (!codec::is_revised() || has_same_conversions) && has_same_key
     }
 

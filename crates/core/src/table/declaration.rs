@@ -151,6 +151,7 @@ impl Definition {
             let state = &mut entry.state;
             schema.is_filling = !is_empty
                 && by.checked != Some(true)
+                && !entry.lineage.has_unchecked_keys
                 && stored
                     .as_ref()
                     .is_some_and(|stored| self.only_adds_indexes(stored, state));
@@ -235,6 +236,9 @@ impl Definition {
         self.rows
             .erased()
             .check_converted_once(value, evidence.has_present_type)?;
+        if evidence.has_unchecked_keys {
+            self.check_own_key(row, value)?;
+        }
         match self.rows.erased().audit(value, times)? {
             Audited { lack: Some(lack), .. } if evidence.is_on_trial => Err(Problem::new(lack)),
             audited => Ok(audited),
@@ -315,6 +319,8 @@ impl Definition {
             let (stored, own) = (state.key_type, own.to_string());
             return Err(RowError::KeyType { table, stored, own }.to_string());
         }
+        let renames_key = codec::follows(Rules::Level7) && self.renames_key(&lineage);
+        lineage.has_unchecked_keys |= renames_key;
         if let Some(own) = &self.row_key {
             if let Some(stored) = &lineage.row_key {
                 own.check_follows(stored, table)?;
@@ -343,19 +349,22 @@ impl Definition {
             ));
         }
         let stale = by.rule.as_ref().and_then(|rule| rule.enter_into(&mut lineage));
-        let lapsed = self.plan_indexes(&mut state, before.as_ref(), stale);
+        let mut stale = stale.cloned().unwrap_or_default();
         if codec::follows(Rules::Level7) {
+            // Entries hold the names that their variants had, whatever alias the rows are read by.
+            stale.extend(self.lacks_variants(&lineage).cloned());
             lineage.variants.clone_from(&self.variants);
         }
+        let lapsed = self.plan_indexes(&mut state, before.as_ref(), &stale);
         if schema.is_some() && codec::is_revised() {
             lineage.lapsed_indexes.extend(lapsed);
         }
         let is_upgraded = before.is_none() && schema.is_some();
-        let goes_on = is_known && !is_upgraded && state.building.is_some() && stale.is_none();
+        let goes_on = is_known && !is_upgraded && state.building.is_some() && stale.is_empty();
         let has_other_types =
             before.is_some_and(|before| before.types != self.types) || is_exchanged || by.checked == Some(true);
         let is_unfinished = !state.is_described || !state.to_clean.is_empty() || !state.problems.is_empty();
-        let begins = !goes_on && (is_changed || is_upgraded || has_other_types || is_unfinished);
+        let begins = !goes_on && (is_changed || is_upgraded || has_other_types || renames_key || is_unfinished);
         if begins {
             (state.building, state.next, state.is_cleaning) = (Some(0), None, false);
             state.problems.clear();
@@ -481,16 +490,11 @@ impl Definition {
 
     /// An index is its name, its version and the type of its keys. Any other is built anew, and so
     /// are the `stale` ones. Returns those that cease to be ready.
-    fn plan_indexes(
-        &self,
-        state: &mut TableState,
-        before: Option<&Schema>,
-        stale: Option<&BTreeSet<String>>,
-    ) -> Vec<String> {
+    fn plan_indexes(&self, state: &mut TableState, before: Option<&Schema>, stale: &BTreeSet<String>) -> Vec<String> {
         let wanted = || self.declared.iter();
         let has_same_keys = |name: &str| {
             before.is_none_or(|before| before.types.index_keys.get(name) == self.types.index_keys.get(name))
-                && stale.is_none_or(|stale| !stale.contains(name))
+                && !stale.contains(name)
         };
         let (kept, gone): (Vec<_>, Vec<_>) = state
             .indexes

@@ -44,6 +44,7 @@ impl<K, V> Feed<K, V> {
             key_enums: table.key_enums,
             row_fields: table.row_fields,
             key_row_fields: table.key_row_fields,
+            encode_own_key: table.encode_own_key,
             partition: table.partition,
             version: table.version,
             older: table.older,

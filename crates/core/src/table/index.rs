@@ -66,6 +66,7 @@ impl<K: TableKey, V> Table<K, V> {
             key_enums: self.key_enums,
             row_fields: self.row_fields,
             key_row_fields: self.key_row_fields,
+            encode_own_key: self.encode_own_key,
             version: self.version,
             older: self.older,
             partition: self.partition,
@@ -93,10 +94,16 @@ impl<K, V> Table<K, V> {
 #[doc(hidden)]
 impl<K, V> Table<K, V> {
     /// The table of a derived row, of whose fields these make the key.
-    pub const fn keyed_by(self, key: &'static [&'static str], all: &'static [&'static str]) -> Self {
+    pub const fn keyed_by(
+        self,
+        key: &'static [&'static str],
+        all: &'static [&'static str],
+        encode_own_key: fn(&V, &mut Vec<u8>),
+    ) -> Self {
         Self {
             row_fields: all,
             key_row_fields: key,
+            encode_own_key: Some(encode_own_key),
             ..self
         }
     }

@@ -93,6 +93,23 @@ impl OwnTable<'_> {
         self.table.needs_check(state, self.build)
     }
 
+    /// Whether names in the key have changed, so that only the rows can show that they keep their
+    /// keys.
+    pub fn renames_key(self, state: &TableState) -> bool {
+        Lineage::of(state).is_some_and(|stored| self.table.renames_key(&stored))
+    }
+
+    /// The tables and indexes for which the program's calls wait because of this table's
+    /// migrations. One that the catalog has yet to learn of will change the table too.
+    pub fn awaited_tables(self, state: &TableState) -> BTreeSet<String> {
+        let mut awaited = Lineage::of(state).unwrap_or_default().taken;
+        let is_known = |name: &&str| state.migrations.iter().any(|known| known.name == *name);
+        if !self.table.awaited_migrations().iter().all(is_known) {
+            awaited.insert(self.table.name.to_owned());
+        }
+        awaited
+    }
+
     /// Whether the catalog has this definition, with the same earlier types.
     pub fn is_unchanged_in(self, state: &TableState) -> bool {
         self.table.is_unchanged_in(state)

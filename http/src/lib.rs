@@ -155,7 +155,8 @@ impl Api {
             flight: Flight::new(database.budget().answers_bytes(), timeouts.stalled),
             body_timeout: timeouts.body,
             origins: Origins::default(),
-            database,
+            // Raw writes can correct a failed migration. Functions wait where they are evaluated.
+            database: database.bypassing_migrations(),
         }
     }
 

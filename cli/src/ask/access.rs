@@ -99,5 +99,6 @@ pub(crate) async fn connect(access: &Access, thunks: &Registry) -> Result<Plimso
     cluster
         .open()
         .await
+        .map(|database| database.bypassing_migrations())
         .map_err(|error| Failure::Failed(format!("cannot connect to the cluster: {error}")))
 }

@@ -338,6 +338,8 @@ impl Plimsoll {
     /// Enters a table into the catalog. The inner error says why its definition is refused.
     pub(crate) async fn declare(&self, table: &Definition, found: Findings) -> Result<Result<(), String>, SubmitError> {
         let (thunk, arguments) = self.own(table).declaration(found);
+        // After a restore this begins the table's migrations again.
+        self.shared.migrated_at.forget(&self.registry());
         let settlement = self.submit_encoded(self.next_id(), thunk, arguments).await?;
         // Its output is empty, like that of this thunk.
         match committed::<<Refuse as Thunk>::Output>(&settlement) {

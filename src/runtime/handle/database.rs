@@ -46,6 +46,7 @@ pub struct Plimsoll {
     pub(super) client: Option<Arc<net::Caller>>,
     /// See [`Plimsoll::impatient`].
     pub(super) is_impatient: bool,
+    pub(super) bypasses_migrations: bool,
     /// The fields that the arguments of its one call have lost, if they came in JSON.
     pub(super) ignored: Option<Arc<Ignored>>,
     /// The tasks of a node that make calls of their own. They end with the user's last handle, or
@@ -103,6 +104,7 @@ impl Plimsoll {
             shared,
             client: None,
             is_impatient: false,
+            bypasses_migrations: false,
             ignored: None,
             _chores: None,
         }
@@ -264,6 +266,9 @@ impl Plimsoll {
                 ref arguments,
                 is_plainly_open,
             } = call;
+            if self.shared.migrated_at.is_unknown() {
+                self.await_migrations_for(thunk, arguments).await?;
+            }
             let (registry, began) = (self.registry(), Instant::now());
             let (id, group, partition) = self.steer(&registry, given, (thunk, arguments));
             let admit = || client::admit_call(&registry, id, thunk, arguments);

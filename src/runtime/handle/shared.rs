@@ -14,6 +14,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
 
 use super::error::{ReadError, Unavailable};
+use super::migrations::MigratedAt;
 use super::subscribed::Subscribed;
 use super::together::{Together, strict_snapshot};
 use crate::net::{Address, Endpoint};
@@ -110,6 +111,7 @@ pub(crate) struct Shared {
     pub(crate) dropped: Mutex<BTreeSet<String>>,
     /// The tables whose key type was compared with a stored row, each with the name of that type.
     pub(super) probed: Mutex<BTreeSet<(&'static str, &'static str)>>,
+    pub(super) migrated_at: MigratedAt,
     /// Knows the replicas by their places in `replicas`.
     router: Mutex<Router>,
     /// Changes when the router has news of silent nodes.
@@ -174,6 +176,7 @@ impl Shared {
             replicas: RwLock::new(replicas.into()),
             own,
             network,
+            migrated_at: MigratedAt::of(&code.current()),
             code,
             deadline,
             budget: OnceLock::new(),

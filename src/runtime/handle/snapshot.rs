@@ -44,6 +44,8 @@ pub struct TableRows<K, V, I = ()> {
     table: Table<K, V, I>,
     /// What is wrong with the range, until `next` has reported it.
     mistake: Option<RowError>,
+    /// Whether the snapshot has yet to be checked for a half-done migration of the table.
+    may_be_migrating: bool,
     entries: Entries,
     row: PhantomData<fn() -> (K, V)>,
 }
@@ -169,6 +171,7 @@ impl Snapshot {
         TableRows {
             table,
             mistake: table.check_not_of_index(&scan.range).err(),
+            may_be_migrating: self.database.may_be_migrating(self.at),
             entries: self.scan(scan),
             row: PhantomData,
         }
@@ -306,6 +309,13 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> TableRows<K, V, I> {
     /// entry that was not a row of the table.
     pub async fn next(&mut self) -> Result<Option<(K, V)>, ReadError> {
         self.mistake.take().map_or(Ok(()), Err)?;
+        if self.may_be_migrating {
+            let (database, at) = (&self.entries.snapshot.database, self.entries.snapshot.at);
+            database
+                .await_migrations(ReadMode::At(at), self.table.name(), at)
+                .await?;
+            self.may_be_migrating = false;
+        }
         while let Some((key, found)) = self.entries.next().await? {
             let (key, value) = self.table.decode_row(&key, &found.value)?;
             if self.table.is_seen(key.borrowed(), &value, self.entries.snapshot.at) {

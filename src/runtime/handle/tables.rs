@@ -40,6 +40,9 @@ impl Plimsoll {
         let query = Query::keys([table.key(key)]);
         loop {
             let (rows, horizon) = self.read_quickly(mode, &query).await?;
+            if self.may_be_migrating(rows.at) && self.await_migrations(mode, table.name(), rows.at).await? {
+                continue;
+            }
             let Some(found) = rows.answer.keys.into_iter().next().flatten() else {
                 Box::pin(self.probe(table, rows.at)).await?;
                 return Ok(None);
@@ -186,11 +189,14 @@ impl Plimsoll {
         scan: Scan,
         keeps_keys: bool,
     ) -> Result<KeyScan<K, V, I>, ReadError> {
-        loop {
+        'scan: loop {
             let mut keys = KeyScan::new(table, scan.clone(), keeps_keys);
             let (mut horizon, mut first_end) = (Hlc::ZERO, Hlc::MAX);
             while let Some(query) = keys.query() {
                 let (rows, reached) = self.read_quickly(mode, &query).await?;
+                if self.may_be_migrating(rows.at) && self.await_migrations(mode, table.name(), rows.at).await? {
+                    continue 'scan;
+                }
                 (mode, horizon) = (ReadMode::At(rows.at), horizon.max(reached));
                 keys.take(&rows.answer.keys, &rows.answer.ranges, |_, end| {
                     let end = end.unwrap_or(Hlc::MAX);
@@ -218,6 +224,9 @@ impl Plimsoll {
         let (mut walk, mut filling) = (start.clone(), Filling::default());
         while !walk.is_done() {
             let (Walked { rest, found, at }, horizon) = self.walk_on(mode, table.name(), &walk).await?;
+            if self.may_be_migrating(at) && self.await_migrations(mode, table.name(), at).await? {
+                continue;
+            }
             let mut first_end = Hlc::MAX;
             (walk, mode) = (rest, ReadMode::At(at));
             walk.fill(&mut filling, &found, |key, value| {

@@ -378,9 +378,10 @@ impl Builder {
         if has_groups {
             database.note_embedded_groups(replayed);
         }
-        if !self.is_for_reading
-            && let Err(error) = tables::enter_now(&database).await
-        {
+        if self.is_for_reading {
+            return Ok(database.bypassing_migrations());
+        }
+        if let Err(error) = tables::enter_now(&database).await {
             database.shutdown().await;
             return Err(error);
         }

@@ -52,7 +52,7 @@ impl Site {
                         self.open[index] = Some(database);
                         break;
                     }
-                    Err(refusal @ OpenError::Table { .. }) => return Err(refusal.to_string()),
+                    Err(refusal @ (OpenError::Table { .. } | OpenError::Jobs(_))) => return Err(refusal.to_string()),
                     // The address of a node that has just shut down may not be free yet.
                     Err(error) => assert!(self.cluster.is_some() && attempt < 1_000, "{error}"),
                 }

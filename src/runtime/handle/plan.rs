@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use plimsoll_core::action::steps::can_run;
+use plimsoll_core::action::steps::{can_run, has_other_arguments};
 use plimsoll_core::thunk::build::{Active, Described};
 use plimsoll_core::thunk::job::MAINTENANCE_PREFIX;
 use serde::de::DeserializeOwned;
 
 use super::database::Plimsoll;
 use super::error::ReadError;
-use plimsoll_core::action::ACTIONS;
+use plimsoll_core::action::{ACTIONS, Pending};
 use plimsoll_core::key::Direction;
 use plimsoll_core::query::{ReadMode, Scan};
-use plimsoll_core::schedule::JOBS;
+use plimsoll_core::schedule::{JOBS, Job};
 use plimsoll_core::table::catalog::{IndexState, MigrationState, TABLES};
 use plimsoll_core::table::{Definition, Table, TableKey};
 use plimsoll_core::thunk::{FootprintError, RESERVED_PREFIX, Registry};
@@ -47,6 +47,9 @@ impl Plimsoll {
         let (registry, mut plan) = (self.registry(), DeployPlan::default());
         self.plan_jobs(&registry, &mut plan).await?;
         self.plan_actions(&registry, &mut plan).await?;
+        if !plan.stranded.is_empty() {
+            plan.refusals.extend(self.unreadable_work(ReadMode::Strict).await?);
+        }
         let known = self
             .rollouts_of(self.asked_nodes())
             .await
@@ -64,6 +67,51 @@ impl Plimsoll {
         }
         plan.refusals.extend(self.duplicates_in(&built).await?);
         Ok(plan)
+    }
+
+    /// The first waiting job or action whose arguments have another type in this program, in words.
+    /// Those that are failing already cannot be made worse, and must not keep a correction out.
+    pub(crate) async fn unreadable_work(&self, mode: ReadMode) -> Result<Option<String>, ReadError> {
+        let registry = self.registry();
+        let is_lost = |job: &Job| job.postponed == 0 && registry.has_other_arguments(job);
+        if let Some(job) = self.first_in(JOBS, mode, is_lost).await? {
+            return Ok(Some(format!(
+                "waiting jobs of thunk {} have arguments that it cannot read; keep old names as aliases and give new \
+                 fields a default, or give the changed thunk the next version and keep the old one until its jobs \
+                 have run",
+                job.thunk()
+            )));
+        }
+        let is_lost = |action: &Pending| action.error.is_none() && has_other_arguments(&registry, action);
+        Ok(self.first_in(ACTIONS, mode, is_lost).await?.map(|action| {
+            format!(
+                "waiting actions {} have arguments that the program cannot read; keep old names as aliases and give \
+                 new fields a default, or give the changed action another name and keep the old one until they have \
+                 run",
+                action.name
+            )
+        }))
+    }
+
+    async fn first_in<K: TableKey, V: DeserializeOwned>(
+        &self,
+        queue: Table<K, V>,
+        mode: ReadMode,
+        is_wanted: impl Fn(&V) -> bool,
+    ) -> Result<Option<V>, ReadError> {
+        let mut rest = queue.all();
+        loop {
+            let rows = self
+                .rows(mode, queue, Scan::forward(rest.clone(), JOBS_AT_ONCE))
+                .await?;
+            let Some((last, _)) = rows.last() else {
+                return Ok(None);
+            };
+            rest = rest.beyond(&queue.key(last.borrowed()), Direction::Forward);
+            if let Some((_, row)) = rows.into_iter().find(|(_, row)| is_wanted(row)) {
+                return Ok(Some(row));
+            }
+        }
     }
 
     /// Counts the rows of a queue by the name that `name_of` gives them, if any.

@@ -48,6 +48,9 @@ async fn compare(database: &Plimsoll, mode: ReadMode) -> Result<(), OpenError> {
 pub(super) async fn enter_now(database: &Plimsoll) -> Result<(), OpenError> {
     // The program before must be able to go on if one table is refused, so none is entered before.
     compare(database, ReadMode::Strict).await?;
+    if let Some(why) = unseen_edits::unreadable_work(database, ReadMode::Strict).await {
+        return Err(OpenError::Jobs(why));
+    }
     let registry = database.registry();
     let mut findings = Vec::new();
     for table in registry.tables() {
@@ -148,6 +151,8 @@ pub(super) async fn keep_up(shared: Weak<Shared>) {
                 }
             }
             Chore::Rest(pause) => {
+                // A restore may have brought a catalog in which the migrations have yet to run.
+                drop(timeout(READ_WITHIN, database.read_migrations(ReadMode::Snapshot)).await);
                 drop(database);
                 sleep(pause).await;
             }

@@ -32,6 +32,9 @@ pub enum OpenError {
         /// What is wrong, and what to do.
         why: String,
     },
+    /// The program cannot read the arguments of waiting jobs or actions.
+    #[error("the program is refused: {0}")]
+    Jobs(String),
     /// A node is named twice among the first members.
     #[error("{0} is listed twice; list each initial member once")]
     Twice(NodeId),

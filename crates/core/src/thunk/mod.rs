@@ -70,7 +70,7 @@ pub use rand::{
     Rng, RngExt,
     seq::{IndexedRandom, SliceRandom},
 };
-pub(crate) use registry::{Destination, Maintenance};
+pub(crate) use registry::{Destination, Maintenance, Readability};
 pub use registry::{FootprintError, Registry, RegistryError, ThunkList, UnknownThunk, registry_at};
 pub use reservation::{Reservation, Reservations, Reserve};
 pub use resolve::{Resolution, Resolve};

@@ -3,6 +3,7 @@
 use std::marker::PhantomData;
 use std::sync::OnceLock;
 
+use serde::de::DeserializeOwned;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Registry;
@@ -12,15 +13,38 @@ use crate::limits::RECORD_BYTES_MAX;
 use crate::record::Submitted;
 use crate::thunk::Thunk;
 use crate::thunk::build::{Active, Described};
+use crate::thunk::job::Job;
 use crate::thunk::unwind::catch;
 use crate::transaction::{Content, ThunkId};
 
 /// How many bytes of samples and names a switch stores.
 const DESCRIBED_BYTES_MAX: usize = 256 << 10;
 
+/// How much of some stored arguments a type reads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Readability {
+    Whole,
+    /// All except for fields that it lacks, as after a rollback.
+    KnownFields,
+    Unreadable,
+}
+
+impl Readability {
+    pub(crate) fn of<T: DeserializeOwned>(arguments: &Value) -> Self {
+        if codec::decode_strictly::<T>(arguments).is_ok() {
+            Self::Whole
+        } else if call::decode_output::<T>(arguments).is_ok() {
+            Self::KnownFields
+        } else {
+            Self::Unreadable
+        }
+    }
+}
+
 /// The type of a thunk's arguments. Its methods run serde code of the program, which may panic.
 pub(in crate::thunk) trait Arguments: Send + Sync {
     fn sampled(&self) -> &Sampled;
+    fn readability(&self, arguments: &Value) -> Readability;
     fn hash(&self, arguments: &Value) -> Option<u64>;
     fn by_name(&self, arguments: &Value) -> Option<Value>;
     fn arranged(&self, plain: &Value, names: &[String]) -> Option<Value>;
@@ -60,6 +84,10 @@ impl<T: Thunk> Arguments for ArgumentsOf<T> {
         Sampled::once(&self.0, codec::sample::<T>)
     }
 
+    fn readability(&self, arguments: &Value) -> Readability {
+        Readability::of::<T>(arguments)
+    }
+
     fn hash(&self, arguments: &Value) -> Option<u64> {
         call::hash_by_name(&codec::decode_strictly::<T>(arguments).ok()?)
     }
@@ -83,6 +111,15 @@ impl Registry {
     fn rewritten(&self, thunk: &ThunkId, rewrite: impl FnOnce(&dyn Arguments) -> Option<Value>) -> Option<Value> {
         let own = self.arguments(thunk)?;
         catch(|| rewrite(own)).ok()?
+    }
+
+    /// Whether this program has the job's thunk, with arguments of another type. Those of 0.2.0
+    /// have no names to compare.
+    pub fn has_other_arguments(&self, job: &Job) -> bool {
+        let is_unreadable = |own: &dyn Arguments| {
+            catch(|| own.readability(&job.arguments)).unwrap_or(Readability::Unreadable) == Readability::Unreadable
+        };
+        Annexed::of(job.arguments.as_bytes()).is_some() && self.arguments(&job.thunk()).is_some_and(is_unreadable)
     }
 
     /// Equal signatures mean equal types of arguments. It is `None` for a thunk that is not the

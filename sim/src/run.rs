@@ -31,8 +31,10 @@ use crate::scenario::{CutConfig, Layout, Planted, Problem, Scenario};
 use crate::swarm;
 use crate::topology::Topology;
 use crate::world::subscriber::Neighbours;
+use crate::world::waiting::{self, Unit};
 use crate::world::{
-    Breach, Content, Crash, DiskSample, Ending, MessageCounts, NodeSummary, Pauses, Progress, Run, TraceEntry, World,
+    Breach, Content, Crash, DiskSample, Ending, MessageCounts, NodeSummary, Pauses, Progress, Release, Run, TraceEntry,
+    World,
 };
 
 /// A finished run.
@@ -181,7 +183,8 @@ pub(crate) fn world(scenario: &Scenario, topology: &Topology, seed: Seed) -> Res
             message: error.to_string(),
         }]
     })?;
-    let registry = Arc::new(node_registry(scenario));
+    let has_waiting = scenario.features.waiting;
+    let registry = node_registry(scenario, topology, has_waiting.then_some(Unit::Euros));
     let mut fleet = Fleet::new(settings(scenario, topology, seed), scripts);
     let mut of_clients = (*registry).clone();
     topology.layout().inspect(|layout| layout.divide(&mut of_clients));
@@ -193,20 +196,28 @@ pub(crate) fn world(scenario: &Scenario, topology: &Topology, seed: Seed) -> Res
     if let Some(table) = &scenario.features.feed {
         world.add_consumer(table, Default::default(), seed.stream("consumer"));
     }
+    if has_waiting {
+        let builds = [registry, node_registry(scenario, topology, Some(Unit::Cents))];
+        world.add_waiting_client(builds.map(|build| Release::new(&[build], topology)), seed);
+    }
     Ok(world)
 }
 
-/// The program of every node.
-fn node_registry(scenario: &Scenario) -> Registry {
+/// The program of every node. With a `unit`, it includes that build of the waiting client's program.
+fn node_registry(scenario: &Scenario, topology: &Topology, unit: Option<Unit>) -> Arc<Registry> {
     let mut registry = registry_for(&scenario.workload);
     registry.query::<Neighbours>().expect("its name is free");
+    if let Some(unit) = unit {
+        waiting::register(&mut registry, unit);
+        topology.layout().inspect(|layout| layout.divide(&mut registry));
+    }
     registry.seal();
     // The replicas of an embedded database change their code together, and so have no build.
     let machine = scenario.world.machine.as_ref();
     if machine.is_none_or(|machine| machine.layout != Layout::Embedded) {
-        registry.set_build(0);
+        registry.set_build(unit.map_or(0, |unit| unit as u64));
     }
-    registry
+    Arc::new(registry)
 }
 
 /// Returns the counters of a replica. Returns `None` if a value does not have the form of a

@@ -142,7 +142,7 @@ impl<'a> Shrinker<'a> {
 
     /// Turns off the features, and the faults that stand in no list.
     fn quieten(&mut self) {
-        let offs: [fn(&mut Scenario); 15] = [
+        let offs: [fn(&mut Scenario); 16] = [
             |scenario| scenario.faults.lasting = false,
             |scenario| scenario.faults.damage = None,
             |scenario| scenario.features.cold = false,
@@ -150,6 +150,7 @@ impl<'a> Shrinker<'a> {
             |scenario| scenario.features.feed = None,
             |scenario| scenario.features.late_rules = false,
             |scenario| scenario.features.upgrade = false,
+            |scenario| scenario.features.waiting = false,
             |scenario| scenario.faults.loss = 0.0,
             |scenario| scenario.faults.duplicate = 0.0,
             |scenario| scenario.faults.reorder = 0.0,

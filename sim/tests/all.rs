@@ -40,8 +40,8 @@ mod tpcc;
 mod upgrade;
 mod waiting;
 
-use plimsoll_sim::internal::bundled;
 use plimsoll_sim::internal::run::{Finished, run};
+use plimsoll_sim::internal::{bundled, swarm};
 use plimsoll_sim::scenario::{ChecksConfig, Scenario};
 
 #[global_allocator]
@@ -50,6 +50,13 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// Runs one seed of a valid scenario.
 fn simulate(scenario: &Scenario, seed: u64) -> Finished {
     run("test", scenario, seed, &mut |_| {}).expect("the scenario is valid")
+}
+
+/// Runs a seed of a swarm without a deploy, for a test that relies on what its seeds do without one.
+fn simulate_without_waiting(scenario: &Scenario, seed: u64) -> Finished {
+    let mut drawn = swarm::draw(scenario, seed);
+    drawn.features.waiting = false;
+    simulate(&drawn, seed)
 }
 
 /// The worlds and faults of a bundled swarm, for a test that chooses its own features and checks.

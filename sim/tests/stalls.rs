@@ -96,7 +96,7 @@ fn a_kit_counts_a_stall_and_fails_on_it_if_asked() {
 #[test]
 fn the_swarm_fails_with_a_failure_timeout_of_ten_minutes() {
     let scenario = bundled::load("swarm", &["world.profile.suspect_after_ms=600000".to_owned()]).unwrap();
-    let stalls = |seed| crate::simulate(&scenario, seed).report.checks["progress"] == Judgement::Fail;
+    let stalls = |seed| crate::simulate_without_waiting(&scenario, seed).report.checks["progress"] == Judgement::Fail;
     assert!((1..21).any(stalls));
 }
 

@@ -9,9 +9,10 @@ use std::ops::Range;
 use plimsoll::prelude::*;
 use plimsoll::table::Definition;
 use plimsoll_sim::Kit;
+use plimsoll_sim::internal::{bundled, swarm};
 use plimsoll_sim::kit::{State, sometimes};
 
-use crate::some_of;
+use crate::{simulate, some_of};
 
 /// So many rows take a migration, or a deletion, more than one batch.
 const ROWS: u64 = 300;
@@ -111,6 +112,45 @@ fn calls_wait_for_migrations_and_deletions_under_faults_and_deploys() {
 fn calls_wait_in_two_hundred_seeds() {
     sweep(1, some_of(0..140));
     sweep(2, some_of(0..60));
+}
+
+/// Runs the seeds of a default swarm that draw the feature, until each of its counts has come to three.
+fn meet_waits_in(name: &str) {
+    let scenario = bundled::load(name, &[]).unwrap();
+    let mut counts = [
+        "migration",
+        "wait-for-migration",
+        "deletion-by-job",
+        "wait-for-deletion",
+    ]
+    .map(|kind| (kind, 0));
+    let mut seeds = (1..100).filter(|seed| swarm::draw(&scenario, *seed).features.waiting);
+    let has_met_all = seeds.any(|seed| {
+        let report = simulate(&scenario, seed).report;
+        assert!(report.violations.is_empty(), "seed {seed}: {:?}", report.violations);
+        for (kind, count) in &mut counts {
+            *count += report.faults.get(*kind).unwrap_or(&0);
+        }
+        counts.iter().all(|(_, count)| *count >= 3)
+    });
+    assert!(has_met_all, "{counts:?}");
+}
+
+#[test]
+fn calls_wait_in_the_default_swarm() {
+    meet_waits_in("swarm");
+}
+
+#[test]
+fn calls_wait_in_the_default_swarm_of_groups() {
+    meet_waits_in("groups-swarm");
+}
+
+#[test]
+fn a_scenario_in_which_calls_cannot_wait_is_refused() {
+    let settings = ["features.waiting=true", "features.upgrade=true"].map(str::to_owned);
+    let error = bundled::load("lan", &settings).unwrap_err().to_string();
+    assert!(error.contains("calls do not wait at earlier levels"), "{error}");
 }
 
 /// Changes its result in every fourth run, which the kit's second evaluation alone would mostly miss.

@@ -29,6 +29,7 @@ pub(super) fn validate(scenario: &Scenario) -> Result<Topology, Vec<Problem>> {
     check_workload(scenario, &mut problems);
     deployment::check(scenario, &mut problems);
     check_faults(scenario, &mut problems);
+    check_features(scenario, &mut problems);
     check_expectations(scenario, &mut problems);
     if let Some(swarm) = &scenario.swarm {
         problems.share("swarm.share", swarm.share);
@@ -390,6 +391,12 @@ fn check_faults(scenario: &Scenario, problems: &mut Problems) {
                 "nothing is changed: name a node that joins or one that leaves, or coordinators",
             ),
         }
+    }
+}
+
+fn check_features(scenario: &Scenario, problems: &mut Problems) {
+    if let Some(obstacle) = scenario.obstacle_to_waiting().filter(|_| scenario.features.waiting) {
+        problems.add("features.waiting", obstacle);
     }
 }
 

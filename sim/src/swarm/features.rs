@@ -16,6 +16,9 @@ const UPGRADE: f64 = 0.4;
 const LASTING_FAULT: f64 = 1.0 / 3.0;
 const LIBRARY_CLIENT: f64 = 0.5;
 
+/// The share that has a migration and deletions, of the seeds that [can have them](has_room_for_waiting).
+const WAITING: f64 = 0.8;
+
 /// This share of the seeds with lasting faults has no others, and an open load of this length, whose
 /// latency is judged.
 const OPEN_LOAD: f64 = 0.5;
@@ -40,7 +43,7 @@ pub(super) fn draw(scenario: &mut Scenario, world: SwarmWorld, seed: Seed) {
     features.cold |= seed.stream("swarm.cold").chance(COLD);
     features.live_queries |= seed.stream("swarm.live").chance(LIVE_QUERIES);
     features.late_rules |= seed.stream("swarm.late-rules").chance(LATE_RULES);
-    features.upgrade |= seed.stream("swarm.upgrade").chance(UPGRADE);
+    features.upgrade |= seed.stream("swarm.upgrade").chance(UPGRADE) && !features.waiting;
     if seed.stream("swarm.feed").chance(FEED) {
         features.feed.get_or_insert_with(|| OWN_TABLE.to_owned());
     }
@@ -59,6 +62,17 @@ pub(super) fn draw(scenario: &mut Scenario, world: SwarmWorld, seed: Seed) {
         }
     }
     scenario.faults.lasting |= wants_lasting_fault && has_room_for_sickness(scenario);
+    if world == SwarmWorld::Drawn && has_room_for_waiting(scenario) {
+        scenario.features.waiting |= seed.stream("swarm.waiting").chance(WAITING);
+    }
+}
+
+/// A deploy restarts every node. Beside a sick minority that takes away the majority, which would
+/// excuse the very stalls and slow calls that such a seed looks for. The operator who skips a poison
+/// transaction knows nothing of builds.
+fn has_room_for_waiting(scenario: &Scenario) -> bool {
+    let faults = &scenario.faults;
+    scenario.obstacle_to_waiting().is_none() && !faults.lasting && !faults.beyond_budget && faults.poison.is_empty()
 }
 
 /// Whether some region stays healthy, and calls do not wait for each other's reservations.

@@ -42,6 +42,8 @@ pub(super) enum Caller {
     Subscriber { call: u64, waits: bool },
     /// The consumer of a feed, and the number of its call.
     Consumer(u64),
+    /// The client that meets a migration and deletions, and the number of its call.
+    Waiting(u64),
 }
 
 impl engine::Caller for Caller {
@@ -50,7 +52,10 @@ impl engine::Caller for Caller {
     }
 
     fn may_be_relayed(&self) -> bool {
-        matches!(self, Self::Client { .. } | Self::Subscriber { .. } | Self::Consumer(_))
+        matches!(
+            self,
+            Self::Client { .. } | Self::Subscriber { .. } | Self::Consumer(_) | Self::Waiting(_)
+        )
     }
 
     fn is_testified(&self) -> bool {

@@ -59,6 +59,7 @@ pub(super) struct Operator {
     target: usize,
     previous: usize,
     is_free: bool,
+    deploys_max: usize,
     random: Stream,
     /// Whether the set-up is done, which is written for the first build.
     is_set_up: Box<dyn Fn() -> bool>,
@@ -90,6 +91,7 @@ impl<C: Clients> World<C> {
             target: 0,
             previous: 0,
             is_free: false,
+            deploys_max: usize::MAX,
             random,
             is_set_up,
             deploys: 0,
@@ -105,6 +107,17 @@ impl<C: Clients> World<C> {
     /// See [`KitConfig::deploys_freely`](crate::scenario::kit::KitConfig::deploys_freely).
     pub(crate) fn deploy_freely(&mut self) {
         self.operator.as_mut().expect("there are deploys").is_free = true;
+    }
+
+    /// Leaves it at one deploy, which begins in the first half of the load if the cluster is ready.
+    pub(super) fn deploy_only_once(&mut self) {
+        let operator = self.operator.as_mut().expect("there are deploys");
+        operator.deploys_max = 1;
+        operator.next_us = operator.random.below(self.load_us / 2 + 1);
+    }
+
+    pub(super) fn has_deploy_begun(&self) -> bool {
+        self.operator.as_ref().is_some_and(|operator| operator.deploys > 0)
     }
 
     /// Whether the operator is about to restart a node whatever the cluster does.
@@ -159,6 +172,7 @@ impl<C: Clients> World<C> {
     fn may_deploy(&self, time_us: u64, operator: &Operator) -> bool {
         let is_under_way = !operator.left.is_empty() || operator.manner == Manner::Overtaken;
         (self.phase == Phase::Load || is_under_way && !self.clients.is_idle())
+            && (is_under_way || operator.deploys < operator.deploys_max)
             && time_us >= operator.next_us
             && (operator.is_set_up)()
             && self.outside.withholding.is_none()

@@ -9,6 +9,7 @@ use plimsoll_workload::check::ReplicaTrace;
 use super::host::Host;
 use super::outcome::{Content, Ending, Run};
 use super::sickness::Sickness;
+use super::waiting::WaitingClient;
 use super::{Phase, World};
 use crate::port::Clients;
 
@@ -64,6 +65,7 @@ impl<C: Clients> World<C> {
                 .as_ref()
                 .is_none_or(|subscriber| subscriber.is_current_at(bound))
             && self.feed_copy.as_ref().is_none_or(|copy| copy.is_current_at(bound))
+            && self.waiting_client.as_ref().is_none_or(WaitingClient::is_done)
             && !self.has_unnoticed_divergence()
             && bounds.iter().all(|evaluated| *evaluated >= bound)
             && !self
@@ -142,6 +144,9 @@ impl<C: Clients> World<C> {
             && !copy.is_current_at(bound)
         {
             awaited.push("the copy that a feed keeps differs from its table".to_owned());
+        }
+        if self.waiting_client.as_ref().is_some_and(|client| !client.is_done()) {
+            awaited.push("a call that needs the migrated table and the emptied range has not committed".to_owned());
         }
         if self.has_unnoticed_divergence() {
             awaited.push("a replica has diverged, and is not quarantined".to_owned());

@@ -47,6 +47,7 @@ mod storage;
 mod stranger;
 pub(crate) mod subscriber;
 pub(crate) mod tape;
+pub(crate) mod waiting;
 mod witnesses;
 
 #[cfg(test)]
@@ -140,6 +141,7 @@ pub struct World<C> {
     rebuilds: Option<afterlife::Rebuilds>,
     subscriber: Option<subscriber::Subscriber>,
     feed_copy: Option<consumer::FeedCopy>,
+    waiting_client: Option<waiting::WaitingClient>,
     /// Whether nodes declare their tables and wake failed jobs.
     keeps_up: bool,
     reads: reads::Reads,
@@ -246,6 +248,7 @@ impl<C: Clients> World<C> {
             rebuilds: None,
             subscriber: None,
             feed_copy: None,
+            waiting_client: None,
             keeps_up: false,
             reads: reads::Reads::new(scenario, seed),
             leading: leads::Leading::new(),
@@ -539,6 +542,7 @@ impl<C: Clients> World<C> {
                 self.spread_rot(time_us);
                 self.step_subscriber(time_us);
                 self.step_consumer(time_us);
+                self.step_waiting_client(time_us);
                 // An open call may be waiting for its table to be declared.
                 if self.keeps_up && matches!(self.phase, Phase::Load | Phase::Tail | Phase::Finish) {
                     for host in &mut self.hosts {

@@ -32,6 +32,7 @@ use super::poison_call::PoisonCall;
 use super::relays::Relays;
 use super::stranger::STRANGER;
 use super::tape::Tape;
+use super::waiting::ForWaitingClient;
 use crate::cost::{ns, us};
 use crate::network::{DATAGRAM_BYTES_MAX, Network};
 use crate::port::{ClientRequest, ClientResponse};
@@ -58,6 +59,7 @@ pub(super) struct Outside {
     /// Answers on their way to the client with live queries.
     pub(super) for_subscriber: Vec<(u64, Answer)>,
     pub(super) for_consumer: Vec<(u64, Answer)>,
+    pub(super) for_waiting_client: Option<ForWaitingClient>,
     /// The level at which the cluster begins.
     pub(super) first_level: Level,
     pub(super) topology: Topology,
@@ -185,6 +187,7 @@ impl Outside {
             poison_call: None,
             for_subscriber: Vec::new(),
             for_consumer: Vec::new(),
+            for_waiting_client: None,
             topology,
             cluster: ClusterId::new(u128::from(cluster.bits()) << u64::BITS | u128::from(cluster.bits())),
             queue: Queue::default(),
@@ -296,6 +299,7 @@ impl Outside {
                 | Message::Ask(_)
                 | Message::Promised(_)
                 | Message::Host(_)
+                | Message::Serial(_)
                 | Message::Hello(_) => {}
             }
         }

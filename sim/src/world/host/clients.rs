@@ -247,6 +247,21 @@ impl Host {
         self.running.as_ref()?.call_of(body).ok()
     }
 
+    /// The same for a thunk of the program, whose call has terms that let it find its keys.
+    pub(in crate::world) fn program_submission<T: Thunk>(
+        &self,
+        time_us: u64,
+        random: [u8; 10],
+        thunk: &T,
+    ) -> Option<Call> {
+        let running = self.running.as_ref()?;
+        let id = TransactionId::from_parts(self.clock.now(time_us).wall.unix_millis(), random);
+        let arguments = client::arguments(thunk).ok()?;
+        let admitted = client::admit_call(running.engine.registry(), id, &ThunkId::of::<T>(), &arguments);
+        let call = admitted.ok()?.call;
+        running.call_of(RequestBody::Submit { id, call }).ok()
+    }
+
     /// Submits a transaction whose answer nobody awaits.
     pub(in crate::world) fn submit<T: Thunk>(
         &mut self,
@@ -329,6 +344,10 @@ impl Host {
             Caller::Peer(relayed) => outside.answer_relayed(at_us, relayed, Relayed::Answered(Box::new(answer))),
             Caller::Subscriber { call, .. } => outside.for_subscriber.push((call, answer)),
             Caller::Consumer(call) => outside.for_consumer.push((call, answer)),
+            Caller::Waiting(call) => {
+                let for_client = outside.for_waiting_client.as_mut().expect("that client has called");
+                for_client.answers.push((call, answer));
+            }
             Caller::Upkeep(call) => self.on_chore_ended(call, answer, outside),
             Caller::Probe => self.on_probed(at_us, &answer),
             Caller::Change => {

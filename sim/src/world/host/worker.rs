@@ -274,6 +274,7 @@ impl Host {
                 #[cfg(test)]
                 let report = outside.distorted(self.place, report);
                 self.note_evaluated(&report, outside);
+                outside.count_waits(&report);
                 if let Some((call, running)) = outside.poison_call.as_ref().zip(self.running.as_ref()) {
                     call.note_skips(|record| running.engine.node().knows_skip_of(record));
                 }

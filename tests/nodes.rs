@@ -12,7 +12,7 @@ use plimsoll::Plimsoll;
 use plimsoll::id::NodeId;
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::query::{Query, ReadMode, Scan};
-use plimsoll::runtime::{ChangeMembersError, OpenError, SubmitError, WatchError};
+use plimsoll::runtime::{ChangeMembersError, OpenError, SubmitError, Unwelcome, WatchError};
 use plimsoll::table::Table;
 use plimsoll::thunk::{Evaluation, Put, Thunk};
 use plimsoll::time::{Hlc, Timestamp};
@@ -207,6 +207,80 @@ async fn a_node_joins_and_takes_the_place_of_a_dead_one() {
     for node in nodes {
         node.shutdown().await;
     }
+}
+
+async fn open_patiently(cluster: &Cluster, node: u32) -> Result<Plimsoll, OpenError> {
+    let builder = cluster.node(node, cluster.credentials(Some(node)));
+    builder.deadline(PATIENCE).open().await
+}
+
+async fn crash(database: Plimsoll, node: u32) {
+    database.stop_replica(node).await.unwrap();
+    database.shutdown().await;
+}
+
+/// Nodes 1 and 2 lose their disks. Those in `fetching` get the genesis from node 3 and end before
+/// they have read a frame. Then node 3 dies, and the two start.
+async fn lose_two_disks(name: &str, fetching: &[u32]) {
+    let cluster = Cluster::new(name, 3);
+    let folder_of = |node: u32| cluster.folder.join(format!("node-{node}"));
+    let survivor = open_patiently(&cluster, 3).await.unwrap();
+    for node in [1, 2] {
+        // The survivor has no majority without this node, so the commit proves that they have met.
+        let member = open_patiently(&cluster, node).await.unwrap();
+        put_all(&survivor, node..node + 1).await;
+        crash(member, node).await;
+        // The directory itself stays, because a node refuses one that other users can read.
+        for entry in std::fs::read_dir(folder_of(node)).unwrap() {
+            let path = entry.unwrap().path();
+            if path.is_dir() {
+                std::fs::remove_dir_all(path).unwrap();
+            } else {
+                std::fs::remove_file(path).unwrap();
+            }
+        }
+    }
+    for &node in fetching {
+        // The start fails at its first write after the genesis.
+        let obstacle = folder_of(node).join("identity.new");
+        std::fs::create_dir_all(&obstacle).unwrap();
+        assert!(open_patiently(&cluster, node).await.is_err());
+        assert!(folder_of(node).join("genesis").exists());
+        std::fs::remove_dir(obstacle).unwrap();
+    }
+    crash(survivor, 3).await;
+
+    // At the second start, only their logs can tell them.
+    for _ in 0..2 {
+        let first = open_patiently(&cluster, 1).await.unwrap();
+        let second = open_patiently(&cluster, 2).await.unwrap();
+        for (database, other) in [(&first, 2), (&second, 1)] {
+            let refuses_other = async {
+                loop {
+                    if let Some(why) = database.replicas().await[0].refused.get(&NodeId::new(other)) {
+                        break *why;
+                    }
+                    sleep(Duration::from_millis(20)).await;
+                }
+            };
+            let why = timeout(PATIENCE, refuses_other).await.expect("the other is refused");
+            assert!(matches!(why, Unwelcome::Storage { .. }), "{why}");
+        }
+        let read = timeout(Duration::from_secs(1), first.get(key(1))).await;
+        assert!(!matches!(read, Ok(Ok(_))), "an empty database has answered");
+        crash(first, 1).await;
+        crash(second, 2).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_members_with_lost_disks_refuse_each_other_without_a_frame_of_the_survivor() {
+    lose_two_disks("lost-disks", &[1, 2]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_members_with_lost_disks_refuse_each_other_if_one_has_the_genesis_from_the_other() {
+    lose_two_disks("lost-disks-in-turn", &[1]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use plimsoll_protocol::hello::Acquaintance;
 use plimsoll_protocol::node::witness::Testimony;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::{OwnedPermit, Receiver, Sender, channel};
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::calls::{Caller, Calls, ReaderHere};
 use super::pool::SharedPool;
@@ -38,6 +39,8 @@ pub(crate) enum Event {
     RowsChecked(plimsoll_engine::engine::RowCheck),
     /// The hashes of another node's thunks.
     PeerCode(NodeId, BTreeMap<ThunkId, u64>),
+    /// A joining node asks which storages the replica has met.
+    Acquaintances(oneshot::Sender<Vec<Acquaintance>>),
     /// The journal has the results of the other members, so evaluation may begin.
     Release,
     /// Flush what is evaluated, and stop.
@@ -72,6 +75,13 @@ impl ReplicaHandle {
                 .testimony()?
                 .at(Hlc::from_unix_millis(self.clock.unix_millis()?)),
         )
+    }
+
+    /// The storages that the replica has met or was told of; `None` if it has stopped.
+    pub(crate) async fn acquaintances(&self) -> Option<Vec<Acquaintance>> {
+        let (asker, answer) = oneshot::channel();
+        self.inbox.send(Event::Acquaintances(asker)).await.ok()?;
+        answer.await.ok()
     }
 
     /// Tells the replica to stop, and does not wait for it.

@@ -4,7 +4,12 @@
 //! same members. The lowest of them then draws the genesis, and the others fetch it as a joining
 //! node does. So a node that has lost its disk never begins a second cluster while a member of the
 //! first is left, even if that member is down.
+//!
+//! With the genesis, a node takes over the storages that its peers have met. Otherwise two members
+//! that have lost their disks could accept each other before a frame of the third has warned them,
+//! and be a majority with an empty database (I-15).
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -17,9 +22,10 @@ use crate::runtime::server::neighbours::Neighbours;
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::{folders, storage};
 use plimsoll_core::groups::Layout;
-use plimsoll_core::id::NodeId;
+use plimsoll_core::id::{GenesisId, NodeId};
 use plimsoll_core::thunk::Level;
-use plimsoll_engine::replica::{Genesis, load_layout};
+use plimsoll_engine::replica::{Acquaintances, Genesis, load_layout, save_layout};
+use plimsoll_protocol::hello::Acquaintance;
 
 /// The pause before the other nodes are asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
@@ -35,13 +41,33 @@ pub(super) struct Founded {
     pub(super) layout: Option<Layout>,
     /// A level that the cluster is known to have reached.
     pub(super) level: Level,
+    /// The storages that the peers have met, if the cluster was just fetched from them.
+    met: Vec<Acquaintance>,
 }
 
 impl Founded {
     /// A cluster of which nothing more is known than how it began.
     pub(super) fn new(genesis: Genesis, layout: Option<Layout>) -> Self {
         let level = Level::at_genesis(genesis.id);
-        Self { genesis, layout, level }
+        Self {
+            genesis,
+            layout,
+            level,
+            met: Vec::new(),
+        }
+    }
+
+    /// Makes the empty `folder` belong to this cluster. The genesis is written last, because a node
+    /// that finds it at a restart asks its peers for nothing.
+    pub(super) fn save(&self, folder: &Path) -> Result<(), OpenError> {
+        let disk = folders::folder_when_free(folder)?;
+        let acquaintances = Acquaintances {
+            genesis: self.genesis.id,
+            met: self.met.clone(),
+        };
+        acquaintances.save(&disk)?;
+        save_layout(&disk, self.layout.as_ref())?;
+        Ok(self.genesis.save(&disk)?)
     }
 
     /// The cluster to which `folder` belongs, if there is one.
@@ -130,7 +156,7 @@ impl Founders {
             let mut missing: Vec<NodeId> = proposed.iter().copied().filter(|member| *member != self.own).collect();
             let answers = join_all(self.others.iter().map(ask)).await;
             let mut has_cluster = false;
-            for (node, answer) in answers {
+            for (node, answer) in answers.iter().cloned() {
                 match answer {
                     Some(Response::Genesis(id, members)) => {
                         has_cluster = true;
@@ -145,9 +171,16 @@ impl Founders {
                             None => continue,
                         };
                         let layout = neighbours.ask(node, &Request::Layout).await;
-                        if let Some(layout) = layout.and_then(Response::into_layout) {
+                        if let Some(layout) = layout.and_then(Response::into_layout)
+                            && let Some(met) = fetch_acquaintances(neighbours, node, id, &answers).await
+                        {
                             let genesis = Genesis::new(id, members).ok()?;
-                            return Some(Founded { genesis, layout, level });
+                            return Some(Founded {
+                                genesis,
+                                layout,
+                                level,
+                                met,
+                            });
                         }
                     }
                     Some(Response::Unfounded(theirs)) if theirs == proposed => missing.retain(|member| *member != node),
@@ -168,4 +201,41 @@ impl Founders {
             sleep(ASK_AGAIN).await;
         }
     }
+}
+
+/// Collects the storages that were met by the peers whose `answers` name this genesis. Returns
+/// `None` unless `source`, through which the node joins, is among those that answer.
+async fn fetch_acquaintances(
+    neighbours: &Neighbours,
+    source: NodeId,
+    genesis: GenesisId,
+    answers: &[(NodeId, Option<Response>)],
+) -> Option<Vec<Acquaintance>> {
+    let mut requests = Vec::new();
+    for (peer, answer) in answers {
+        if matches!(answer, Some(Response::Genesis(id, _)) if *id == genesis) {
+            requests.push(async move { (*peer, neighbours.ask(*peer, &Request::Acquaintances).await) });
+        }
+    }
+    let mut all = Vec::new();
+    for (peer, answer) in join_all(requests).await {
+        match answer {
+            Some(Response::Acquaintances(met)) => all.extend(met),
+            // A node of 0.5.0 tells of them only in its frames.
+            Some(Response::Malformed(_)) => {}
+            _ if peer == source => return None,
+            _ => {}
+        }
+    }
+
+    // Of two storages under one node id, the one that was met first counts.
+    all.sort_by_key(|told| (told.met, told.storage));
+    let mut by_node = BTreeMap::new();
+    for told in all {
+        let known = by_node.entry(told.node).or_insert(told);
+        if known.storage == told.storage {
+            *known = known.joined(told);
+        }
+    }
+    Some(by_node.into_values().collect())
 }

@@ -39,8 +39,8 @@ use futures_util::FutureExt;
 use plimsoll_core::id::{ClusterId, NodeId};
 use plimsoll_core::thunk::Registry;
 use plimsoll_engine::engine::{Budget, Engine, LogWriter, Policy, Shape, Worker, enable_healing};
+use plimsoll_engine::replica::StateOptions;
 use plimsoll_engine::replica::legacy::{admits_earlier_nodes, lift};
-use plimsoll_engine::replica::{StateOptions, save_layout};
 use plimsoll_protocol::config::{NodeConfig, Profile, Start};
 use plimsoll_protocol::host::Restart;
 
@@ -414,18 +414,14 @@ impl Starting {
 
     async fn start_new(self, founded: Founded, inbox: Inbox) -> Result<(), OpenError> {
         let folder = self.folder.clone();
-        let genesis = founded.genesis.clone();
-        let layout = founded.layout.clone();
-        let keep = move || {
-            save_layout(&folders::folder_when_free(&folder)?, layout.as_ref())?;
-            storage::keep_genesis(&folder, &genesis)
-        };
-        blocking::run(keep).await?;
+        let founded = blocking::run(move || founded.save(&folder).map(|()| founded)).await?;
         self.start(founded, inbox).await
     }
 
     async fn start(self, founded: Founded, inbox: Inbox) -> Result<(), OpenError> {
-        let Founded { genesis, layout, level } = founded;
+        let Founded {
+            genesis, layout, level, ..
+        } = founded;
         let shape = match layout.clone().map(Arc::new) {
             Some(layout) => {
                 self.served.code.on_groups(&layout);

@@ -33,7 +33,7 @@ fn needed(request: &Request) -> Role {
         Request::Read { .. } | Request::Changes(_) | Request::Status(_) | Request::Trace(_) => Role::Reader,
         Request::BackedUp(_) | Request::Layout | Request::LateRules | Request::AdmitsEarlierNodes => Role::Reader,
         Request::Testimony | Request::Written(_) => Role::Reader,
-        Request::Results(..) => Role::Node,
+        Request::Results(..) | Request::Acquaintances => Role::Node,
         Request::Call(call) if call.is_dry_run() => Role::Reader,
         Request::Call(_) => Role::Writer,
         Request::Change(_) | Request::Resume(_) | Request::Scrub | Request::Place(_) => Role::Admin,
@@ -46,7 +46,7 @@ fn needed(request: &Request) -> Role {
 /// relays as those of its client.
 pub(crate) fn is_allowed(role: Role, request: &Request) -> bool {
     match role {
-        _ if matches!(request, Request::Results(..)) => role == Role::Node,
+        _ if needed(request) == Role::Node => role == Role::Node,
         Role::Node => !request.is_of_data(),
         Role::Reader | Role::Writer | Role::Admin => role >= needed(request),
     }
@@ -69,6 +69,7 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
             Request::NodeStatus(_) | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Ok(()),
             Request::Layout | Request::LateRules | Request::Testimony | Request::AdmitsEarlierNodes => Ok(()),
             Request::Change(_) | Request::Resume(_) | Request::Scrub | Request::Place(_) => Ok(()),
+            Request::Acquaintances => Ok(()),
             // The answer has only keys that the caller may read.
             Request::Written(_) => Ok(()),
         };

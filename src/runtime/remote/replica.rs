@@ -512,6 +512,7 @@ impl Remote {
             Ok(Response::Lost | Response::Directory(_) | Response::Genesis(..) | Response::Silent(_))
             | Ok(Response::Results(_) | Response::Unfounded(_) | Response::Layout(_) | Response::LateRules(_))
             | Ok(Response::AdmitsEarlierNodes(_) | Response::Testimony(_) | Response::Written(_))
+            | Ok(Response::Acquaintances(_))
             | Err(NoResponse::Unknown) => None,
         }
     }

@@ -8,6 +8,7 @@ use plimsoll_core::groups::{Layout, Rule};
 use plimsoll_core::record::Submitted;
 use plimsoll_core::thunk::build::Build;
 use plimsoll_engine::client::interest::Poll;
+use plimsoll_protocol::hello::Acquaintance;
 use plimsoll_protocol::node::witness::Testimony;
 
 use super::directory::Directory;
@@ -71,6 +72,8 @@ pub(crate) enum Request {
     Place(Vec<Rule>),
     /// Asks whether the node talks to nodes of earlier releases.
     AdmitsEarlierNodes,
+    /// Asks which storage the node knows under each node id.
+    Acquaintances,
 }
 
 /// A call of a thunk or a query function, from a caller that may run another build.
@@ -181,6 +184,7 @@ impl Request {
             | Self::Layout
             | Self::LateRules
             | Self::Testimony
+            | Self::Acquaintances
             | Self::AdmitsEarlierNodes => false,
             _ => true,
         }
@@ -295,6 +299,7 @@ pub(crate) enum Response {
     Testified(Testimony, Found),
     LateRules(Vec<Rule>),
     AdmitsEarlierNodes(bool),
+    Acquaintances(Vec<Acquaintance>),
 }
 
 /// Which keys of a client's live queries are written.

@@ -588,6 +588,10 @@ impl Session {
                 Some(endpoint) => Response::AdmitsEarlierNodes(endpoint.admits_earlier_nodes()).into(),
                 None => Response::Stopped.into(),
             },
+            Request::Acquaintances => Box::pin(served.replica.acquaintances())
+                .await
+                .map_or(Response::Stopped, Response::Acquaintances)
+                .into(),
             Request::Layout => Response::Layout(served.layout.get().cloned()).into(),
             Request::LateRules => Response::LateRules(late_rules(&served.code.current())).into(),
             Request::Place(rules) => {

@@ -19,7 +19,8 @@ use plimsoll_core::time::Hlc;
 use plimsoll_engine::engine::Opening;
 use plimsoll_engine::replica::partition::{load_groups, save_groups};
 use plimsoll_engine::replica::{
-    DiskState, Format, Genesis, Identity, Notes, Partition, ReplicaLog, ReplicaState, Seed, StateOptions, save_layout,
+    Acquaintances, DiskState, Format, Genesis, Identity, Notes, Partition, ReplicaLog, ReplicaState, Seed,
+    StateOptions, save_layout,
 };
 use plimsoll_protocol::config::MembershipError;
 use plimsoll_protocol::{LogEntry, Recovered};
@@ -260,7 +261,7 @@ pub(crate) fn lost_genesis(folder: &Path) -> OpenError {
     .into()
 }
 
-/// Writes how the cluster began that a node joins into the node's folder.
+/// Writes how its cluster began into the folder of a node.
 pub(crate) fn keep_genesis(folder: &Path, genesis: &Genesis) -> Result<(), OpenError> {
     Ok(genesis.save(&folder_when_free(folder)?)?)
 }
@@ -280,7 +281,7 @@ pub(crate) fn open_one(
 ) -> Result<Opened, OpenError> {
     let disk = disk_when_free(folder)?;
     let opening = check_starts(folder, &disk, &genesis.first.members)?;
-    let opened = match layout {
+    let mut opened = match layout {
         Some(layout) => {
             // The first folders are made before the identity, so that a missing one is damage.
             if !has_replica(folder) {
@@ -303,6 +304,7 @@ pub(crate) fn open_one(
         }
         .into());
     }
+    Acquaintances::move_into_log(&*opened.disk, genesis.id, &mut opened.log, &mut opened.recovered)?;
     Ok(opened)
 }
 

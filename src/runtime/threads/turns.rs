@@ -184,6 +184,10 @@ impl<T: Transport> Replica<T> {
             Event::Load => self.step(Input::Load(self.code.current())),
             Event::RowsChecked(check) => self.step(Input::RowsChecked(check)),
             Event::PeerCode(node, hashes) => self.step(Input::PeerCode(node, hashes)),
+            Event::Acquaintances(asker) => {
+                // The asker may have given up.
+                let _ = asker.send(self.engine.node().acquaintances().collect());
+            }
             Event::Release => {
                 self.effects
                     .extend(self.held.take().into_iter().flatten().map(Effect::Work));

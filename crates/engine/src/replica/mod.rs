@@ -4,6 +4,7 @@
 //! This module is the driver's side of storage, both for real nodes and for the simulator. It knows
 //! entries and bounds, but no threads and no time.
 
+mod acquaintances;
 pub(crate) mod archive;
 mod deployed;
 mod divergence;
@@ -24,6 +25,7 @@ pub mod salvage;
 mod seed;
 mod state;
 
+pub use acquaintances::Acquaintances;
 pub use deployed::{Deployed, skipping, unjournalled};
 pub use divergence::Recent;
 pub use format::Format;

@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 
 use super::super::config::{NodeConfig, Start};
-use super::super::hello::{Run, Unwelcome};
+use super::super::hello::{Acquaintance, Run, Unwelcome};
 use super::super::peers::Peers;
 use super::super::{LogEntry, Recovered, SyncMark};
+use super::Node;
 use plimsoll_core::id::NodeId;
 use plimsoll_core::maps::IntoMap;
 
@@ -36,6 +37,13 @@ enum Entry {
     /// The run may speak once this mark is durable.
     Awaited(SyncMark),
     Open,
+}
+
+impl Node {
+    /// The storages that this node has met or was told of, one for each node id.
+    pub fn acquaintances(&self) -> impl Iterator<Item = Acquaintance> {
+        self.process.identity.peers.acquaintances()
+    }
 }
 
 impl Identity {

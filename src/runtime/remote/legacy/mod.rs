@@ -325,7 +325,7 @@ impl OldRequest {
     /// Returns `None` if 0.5.0 has no single request for this.
     fn of(request: Request) -> Option<Self> {
         Some(match request {
-            Request::NodeStatus(_) | Request::AdmitsEarlierNodes => return None,
+            Request::NodeStatus(_) | Request::AdmitsEarlierNodes | Request::Acquaintances => return None,
             Request::Call(call) => Self::of_call(call),
             Request::Read { mode, query, quorum } => Self::Read(mode, query).in_attempt(quorum),
             Request::Change(change) => Self::Change(change),
@@ -452,7 +452,9 @@ impl From<Response> for OldResponse {
                 Self::Written(Some((Err(collected), None)))
             }
             Response::Written(Written::Unknown) => Self::Written(None),
-            Response::AdmitsEarlierNodes(_) => unreachable!("no request of 0.5.0 has this response"),
+            Response::AdmitsEarlierNodes(_) | Response::Acquaintances(_) => {
+                unreachable!("no request of 0.5.0 has this response")
+            }
             Response::Tried(tried) => Self::Tried(tried.map(|(at, run)| (at, run.map(OldDryRun::from)))),
             Response::Testified(testimony, Found::Rows(page)) => Self::Testified(testimony, OldFound::Rows(page)),
             Response::Testified(testimony, Found::Tried(at, run)) => {

@@ -279,6 +279,8 @@ async fn a_status_is_assembled_from_a_node_whose_replica_hangs() {
 
 #[tokio::test]
 async fn a_request_that_0_5_0_lacks_is_malformed_there() {
-    let response = exchange(Request::AdmitsEarlierNodes, |_| pending()).await;
-    assert!(matches!(response, Ok(Response::Malformed(_))));
+    for request in [Request::AdmitsEarlierNodes, Request::Acquaintances] {
+        let response = exchange(request, |_| pending()).await;
+        assert!(matches!(response, Ok(Response::Malformed(_))));
+    }
 }

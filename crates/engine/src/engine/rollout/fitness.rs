@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::engine::admission::Admission;
 use crate::engine::context::Context;
 use crate::engine::evaluation::watchdog::Watchdog;
+use crate::engine::legacy::deafness;
 use crate::engine::log::durability::Durability;
 use crate::engine::messages::Effect;
 use crate::engine::peer::DeployMessage;
@@ -36,6 +37,7 @@ impl<C> Own<'_, C> {
             && !self.admission.health.has_hung_disk(self.log, now)
             && !self.admission.resources.is_full()
             && !self.healing.has_lost_store()
+            && !deafness::must_be_reported(cx, now.monotonic)
     }
 }
 

@@ -9,6 +9,7 @@ use plimsoll_core::thunk::Level;
 use plimsoll_core::time::{Hlc, WallTime};
 use plimsoll_protocol::Bug;
 use plimsoll_protocol::config::{Membership, NodeConfig, Profile, Start};
+use plimsoll_protocol::node::Node;
 
 use crate::logs::Logs;
 use crate::scene::Scene;
@@ -61,6 +62,9 @@ pub struct Settings {
     /// When the executor is done with a batch.
     #[arg(long, value_enum, default_value_t = Executor::Instant)]
     pub executor: Executor,
+    /// Remove a coordinator only if a majority suspects it, as a cluster does from level 7 on.
+    #[arg(long, conflicts_with = "scene")]
+    pub pre_vote: bool,
     /// Where the search begins.
     #[arg(long, value_enum, default_value_t = Scene::Genesis)]
     pub scene: Scene,
@@ -111,6 +115,7 @@ impl Default for Settings {
             depth: 8,
             disk: Disk::Slow,
             executor: Executor::Instant,
+            pre_vote: false,
             scene: Scene::Genesis,
             from: None,
             bug: None,
@@ -153,6 +158,16 @@ impl Settings {
     pub fn genesis(&self) -> Membership {
         let nodes: Vec<NodeId> = (0..self.count()).map(Self::node_id).collect();
         Membership::new(Epoch::FIRST, nodes.clone(), nodes).expect("two or three different nodes make an epoch")
+    }
+
+    /// Gives a node that has just started the bug and the rules of this search.
+    pub fn prepare(&self, node: &mut Node) {
+        if let Some(bug) = self.bug {
+            node.plant(bug);
+        }
+        if self.pre_vote {
+            node.enable_pre_vote();
+        }
     }
 
     /// What the node at `place` is told when it starts.

@@ -56,7 +56,7 @@ pub(crate) fn catch<T>(run: impl FnOnce() -> T) -> Result<T, String> {
 pub fn genesis(settings: &Settings) -> State {
     let start = |place| {
         let mut node = Node::new(settings.node_config(place), settings.genesis(), Hlc::ZERO);
-        settings.bug.into_iter().for_each(|bug| node.plant(bug));
+        settings.prepare(&mut node);
         Arc::new(Host::new(node))
     };
     let mut state = State::new((0..settings.count()).map(start).collect(), History::default());
@@ -179,7 +179,7 @@ fn restart(settings: &Settings, state: &mut State, place: usize) {
         let entries = host.log.iter().map(|entry| LogEntry::clone(entry));
         let recovered = Recovered::from_entries(entries);
         let mut node = Node::recover(config, genesis, &recovered, Hlc::ZERO, host.now);
-        settings.bug.into_iter().for_each(|bug| node.plant(bug));
+        settings.prepare(&mut node);
         host.node = Some(node);
     });
     let history = Arc::make_mut(&mut state.history);

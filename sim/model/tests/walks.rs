@@ -37,6 +37,21 @@ fn wide_walks_break_nothing_and_see_everything() {
 }
 
 #[test]
+fn with_the_pre_vote_epochs_still_change_and_nothing_breaks() {
+    let settings = Settings {
+        pre_vote: true,
+        resignations: 1,
+        disk: Disk::Instant,
+        ..wide()
+    };
+    let walked = walk(&settings, 0..500);
+    assert!(walked.failed.is_none(), "{walked}");
+    for (milestone, count) in Milestone::ALL.iter().zip(walked.reached) {
+        assert!(count > 0, "{} never happens", milestone.name());
+    }
+}
+
+#[test]
 fn walks_find_a_planted_bug_too() {
     let planted = Settings {
         bug: Some(Bug::StartBelowPromise),

@@ -37,6 +37,8 @@ pub struct Summary {
     pub failed: u64,
     /// Runs in which no check failed, but one could not decide.
     pub unknown: u64,
+    /// Runs in which a whole minority got faults that lasted to the end.
+    pub sick_minorities: u64,
     /// Virtual time of all runs together.
     pub virtual_hours: f64,
     /// Epochs begun after the first, in all runs together.
@@ -230,12 +232,14 @@ fn summarize(name: &str, scenario: &Scenario, ends: Vec<End>, replay: impl Fn(u6
     };
     let reports = || outcomes.iter().map(|outcome| &outcome.finished.report);
     let undecided = reports().filter(|report| report.judgement() == Judgement::Unknown);
+    let sick = reports().filter(|report| report.faults.keys().any(|kind| kind.starts_with("lasting-")));
     Summary {
         scenario: name.to_owned(),
         seeds,
         passed: judged(Judgement::Pass),
         failed: judged(Judgement::Fail),
         unknown: judged(Judgement::Unknown),
+        sick_minorities: sick.count() as u64,
         virtual_hours: virtual_us as f64 / 3.6e9,
         epoch_changes: outcomes.iter().map(|outcome| outcome.finished.epoch_changes).sum(),
         committed: reports().map(|report| report.transactions.committed).sum(),
@@ -353,6 +357,9 @@ impl Summary {
             "pauses         p50 {p50:.0} ms, p99 {p99:.0} ms, max {max:.0} ms; {:.1} % of the time is excused\n",
             100.0 * self.excused_share
         );
+        if self.sick_minorities > 0 {
+            text += &format!("sick minority  in {} seeds\n", self.sick_minorities);
+        }
         if self.stages_runs_max > 1 {
             text += &format!(
                 "stages         run again {} times for {} transactions that committed; those of one run {} times at most\n",

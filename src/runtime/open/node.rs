@@ -481,7 +481,7 @@ impl Starting {
         let gate = Arc::clone(&inbox.gate);
         let mut engine = Engine::new(config, shape.clone(), Some(restart), Policy::default(), gate);
         engine.set_commit(self.commit);
-        if served.code.current().tables().any(|table| table.is_opaque()) {
+        if served.code.current().has_program() {
             engine.await_row_checks();
         }
         engine.show_builds(Arc::clone(&served.code.rollout), stand_in);

@@ -177,7 +177,7 @@ fn assert_within_limits(frame: &Frame) {
             }
             Message::Suspicion(suspicion) => assert!(suspicion.suspects.len() <= limits::COORDINATORS_MAX),
             Message::Forward(forward) => assert_transaction(&forward.transaction),
-            Message::Ask(_) | Message::Promised(_) | Message::Host(_) => {}
+            Message::Ask(_) | Message::Promised(_) | Message::Host(_) | Message::Serial(_) => {}
             Message::LegacyFetch(_) | Message::LegacyGone(_) | Message::LegacyDeclared(_) => {}
             Message::Fetch(_) | Message::Prepare(_) | Message::Accepted(_) | Message::Outbid(_) => {}
         }

@@ -33,10 +33,25 @@ fn scenario(world: &str, sick_nodes: &[usize], faults: &str) -> Scenario {
     Scenario::parse("minority.toml", &text, &[]).unwrap()
 }
 
-fn links_of_node_1(fault: &str) -> String {
-    let links =
-        [2, 3, 4, 5].map(|to| format!("{{ from = 1, to = {to}, both = true, {fault}, from_s = 3, until_s = 35 }}"));
-    format!("link = [{}]", links.join(", "))
+fn links_of(sick_nodes: &[usize], fault: &str) -> String {
+    let link = |from, to| format!("{{ from = {from}, to = {to}, both = true, {fault}, from_s = 3, until_s = 35 }}");
+    let of_node = |from: &usize| Vec::from_iter((1..=5).filter(|to| to != from).map(|to| link(*from, to)));
+    format!(
+        "link = [{}]",
+        Vec::from_iter(sick_nodes.iter().flat_map(of_node)).join(", ")
+    )
+}
+
+/// Node 4 crashes every two seconds.
+fn crash_loop(down_s: f64) -> String {
+    let crash = |at_s| format!("{{ place = 4, at_s = {at_s}, restart_after_s = {down_s} }}");
+    format!("crash = [{}]", Vec::from_iter((4..34).step_by(2).map(crash)).join(", "))
+}
+
+fn epoch_changes(scenario: &Scenario) -> u64 {
+    let finished = crate::simulate(scenario, 1);
+    assert_eq!(finished.report.judgement(), Judgement::Pass);
+    finished.epoch_changes
 }
 
 /// Requires that at most one in twenty calls after the tenth second fails or takes over a second.
@@ -60,15 +75,31 @@ fn assert_quick(scenario: &Scenario, seeds: u64) {
 
 #[test]
 fn a_node_in_a_crash_loop_does_not_readmit_one_with_slow_links() {
-    let crash = |at_s| format!("{{ place = 4, at_s = {at_s}, restart_after_s = 0.6 }}");
-    let crashes = Vec::from_iter((4..34).step_by(2).map(crash)).join(", ");
-    let faults = format!("{}\ncrash = [{crashes}]", links_of_node_1("delay_ms = 900"));
+    let faults = format!("{}\n{}", links_of(&[1], "delay_ms = 900"), crash_loop(0.6));
     assert_quick(&scenario("", &[1, 4], &faults), 2);
 }
 
 #[test]
 fn a_front_with_lossy_links_stays_out_of_all_groups() {
-    assert_quick(&scenario("groups.count = 3", &[1], &links_of_node_1("loss = 0.7")), 4);
+    assert_quick(&scenario("groups.count = 3", &[1], &links_of(&[1], "loss = 0.7")), 4);
+}
+
+#[test]
+fn two_nodes_with_slow_links_do_not_readmit_each_other() {
+    assert_quick(&scenario("", &[1, 2], &links_of(&[1, 2], "delay_ms = 600")), 2);
+}
+
+#[test]
+fn a_node_with_lossy_links_is_readmitted_only_when_the_loss_has_ended() {
+    let changes = epoch_changes(&scenario("", &[1], &links_of(&[1], "loss = 0.5")));
+    assert!((1..=2).contains(&changes), "{changes}");
+}
+
+#[test]
+fn a_node_in_a_crash_loop_is_suspended_although_it_is_always_back_at_once() {
+    let faults = format!("hosts_live = false\n{}", crash_loop(0.02));
+    let changes = epoch_changes(&scenario("", &[4], &faults));
+    assert!((2..=7).contains(&changes), "{changes} epochs for 15 crashes");
 }
 
 #[test]

@@ -15,7 +15,7 @@ use plimsoll_protocol::frame::Frame;
 use plimsoll_protocol::hello::{Acquaintance, Chain, Hello, Reception, Run, Unwelcome};
 use plimsoll_protocol::message::{
     Accept, Accepted, Acquainted, Append, Ask, Decided, Declaration, Declared, Fetch, Forward, Gone, HostMessage,
-    Message, Outbid, Prepare, Promise, Promised, ReadId, Shortage, SnapshotChunk, SnapshotRequest, Suspicion,
+    Message, Outbid, Prepare, Promise, Promised, ReadId, Serial, Shortage, SnapshotChunk, SnapshotRequest, Suspicion,
 };
 use plimsoll_protocol::{Query, SyncMark};
 use proptest::collection::{btree_map, btree_set, vec};
@@ -286,6 +286,7 @@ fn message() -> impl Strategy<Value = Message> {
         1 => (epoch(), ballot()).prop_map(|(epoch, ballot)| Message::Outbid(Outbid { epoch, ballot })),
         1 => (epoch(), proptest::collection::vec((1..9_u32).prop_map(NodeId::new), 0..4))
             .prop_map(|(epoch, suspects)| Message::Suspicion(Suspicion { epoch, suspects })),
+        1 => (epoch(), any::<u8>()).prop_map(|(epoch, number)| Message::Serial(Serial { epoch, number })),
         1 => decided().prop_map(Message::Decided),
         1 => hello().prop_map(Message::Hello),
         1 => acquainted().prop_map(Message::Acquainted),

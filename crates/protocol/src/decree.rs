@@ -98,6 +98,14 @@ impl Decree {
         removed
     }
 
+    /// Whether it changes nothing and follows no clean shutdown, as when a coordinator returns from
+    /// a crash before the others have removed it.
+    pub(crate) fn only_renews(&self) -> bool {
+        let ended = self.cut.iter().map(|(coordinator, _)| coordinator);
+        let has_resignation = self.cut.iter().any(|(_, cut)| *cut == Hlc::MAX);
+        ended.eq(&self.coordinators) && !has_resignation && self.skipped.is_none()
+    }
+
     /// The members and coordinators of the epoch that the decree begins.
     pub fn membership(&self) -> Membership {
         Membership {

@@ -22,6 +22,7 @@
 
 mod lag;
 mod liveness;
+mod loss;
 mod pauses;
 mod rest;
 mod signs;
@@ -29,9 +30,12 @@ mod silence;
 #[cfg(test)]
 mod tests;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
+
+use smallvec::SmallVec;
 
 use self::lag::Lag;
 use self::liveness::Heard;
@@ -62,7 +66,12 @@ pub(crate) struct Detector {
     slept: Option<Duration>,
     /// The coordinators of the root group, if this is another group. Only they may return.
     seated: Option<Vec<NodeId>>,
+    /// Whether this node has crashed in an epoch that an earlier crash had only just begun.
+    is_in_crash_loop: bool,
 }
+
+/// Two crashes within this time are a loop.
+const CRASH_LOOP_WITHIN: Duration = Duration::from_secs(10);
 
 /// Which nodes the [`Liveness`] tracks, and whether this detector decides that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -78,6 +87,11 @@ enum Scope {
 /// The longest pause that has no consequence. It is half of the least patience.
 fn noticed_above(profile: &Profile) -> Duration {
     profile.suspect_after / 20
+}
+
+/// How long ago the epoch of a decree began.
+fn age_of(decree: &Decree, now: Now) -> Duration {
+    Duration::from_millis(now.wall.unix_millis().saturating_sub(decree.start.unix_millis()))
 }
 
 /// The members and coordinators, and this node.
@@ -97,6 +111,7 @@ impl Detector {
             compared_at: now,
             slept: None,
             seated: None,
+            is_in_crash_loop: false,
         }
     }
 
@@ -133,7 +148,7 @@ impl Detector {
     /// readmit every suspended member at once. Their backoffs begin anew here.
     pub(crate) fn recall_suspensions(&mut self, decrees: &[Decree], now: Now) {
         for decree in decrees {
-            let age = Duration::from_millis(now.wall.unix_millis().saturating_sub(decree.start.unix_millis()));
+            let age = age_of(decree, now);
             if age >= OUTINGS_KEPT_FOR {
                 continue;
             }
@@ -146,6 +161,14 @@ impl Detector {
                 }
             }
         }
+    }
+
+    /// Notes that this node has restarted in the epoch of the last decree. A node that always returns
+    /// before the others have agreed to remove it would stall them at every crash, so the second
+    /// time it removes itself, and gets a backoff like any other.
+    pub(crate) fn recall_crash(&mut self, decrees: &[Decree], now: Now) {
+        let is_recent_crash = |decree: &Decree| decree.only_renews() && age_of(decree, now) < CRASH_LOOP_WITHIN;
+        self.is_in_crash_loop = decrees.last().is_some_and(is_recent_crash);
     }
 
     /// A detector that knows nothing of the streams of `membership`.
@@ -469,8 +492,13 @@ impl Detector {
         signs.is_some_and(|signs| !signs.is_unheard && is_rested(signs))
     }
 
-    /// The members that were removed from the coordinators within the last ten minutes and do not
+    /// Whether `node` was removed from the coordinators within the last ten minutes, and does not
     /// coordinate now.
+    pub(crate) fn is_suspended(&self, node: NodeId, membership: &Membership, now: Monotonic) -> bool {
+        !membership.is_coordinator(node) && self.signs.get(&node).is_some_and(|signs| signs.outings(now) > 0)
+    }
+
+    /// The backoffs of the members that are [suspended](Self::is_suspended).
     pub(crate) fn resting(
         &self,
         liveness: &Liveness,
@@ -479,7 +507,7 @@ impl Detector {
         profile: &Profile,
     ) -> BTreeMap<NodeId, Rest> {
         let members = self.signs.iter().filter(|(node, _)| membership.is_member(**node));
-        let resting = members.filter(|(node, signs)| !membership.is_coordinator(**node) && signs.outings(now) > 0);
+        let resting = members.filter(|(node, _)| self.is_suspended(**node, membership, now));
         let rest = |(node, signs): (&NodeId, &Signs)| {
             let rested = now.since(self.heard(liveness, *node).steady_since);
             let rest = Rest {
@@ -493,20 +521,21 @@ impl Detector {
     }
 
     /// How long a pause of an active coordinator may be. Where machines are busy, all nodes make
-    /// pauses. The node with the longest one is left out, so no node is given more time because of
-    /// its own pauses.
+    /// pauses. The longest one is left out, or one for each node of an unresponsive minority, so
+    /// sick nodes get no more time because of their own pauses.
     pub(crate) fn patience(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> Duration {
         const FACTOR: u32 = 3;
-        let (mut longest, mut second) = (Duration::ZERO, Duration::ZERO);
-        for pause in self
-            .signs
-            .keys()
-            .map(|node| self.heard(liveness, node).pauses.longest(now))
-        {
-            second = second.max(pause.min(longest));
-            longest = longest.max(pause);
+        let mut pauses = SmallVec::<Duration, 9>::new();
+        let mut unresponsive = 0;
+        for node in self.signs.keys() {
+            pauses.push(self.heard(liveness, node).pauses.longest(now));
+            unresponsive += usize::from(!self.is_responsive(liveness, node, now, profile));
         }
-        (second * FACTOR).clamp(profile.suspect_after / 10, profile.suspect_after)
+        pauses.sort_unstable_by_key(|pause| Reverse(*pause));
+        let minority = pauses.len() - majority(pauses.len());
+        let left_out = unresponsive.min(minority).max(1);
+        let usual = pauses.get(left_out).copied().unwrap_or_default();
+        (usual * FACTOR).clamp(profile.suspect_after / 10, profile.suspect_after)
     }
 
     /// The last sign of life of a coordinator, and how long it may be silent after that. While the
@@ -555,9 +584,19 @@ impl Detector {
         due.filter(|due| *due > now).min().unwrap_or(Monotonic::NEVER)
     }
 
-    /// The nodes that have echoed no recent frame of this one in time, because they are dead, deaf,
-    /// mute or far too slow. There are none unless a majority of the members has, since the fault
-    /// may then be this node's own.
+    fn is_responsive(&self, liveness: &Liveness, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
+        node == self.own || liveness.is_responsive(node, now, profile)
+    }
+
+    /// Whether this node's own links are healthy, which shows in a responsive majority. Otherwise
+    /// it cannot judge any other node.
+    fn can_judge(&self, liveness: &Liveness, membership: &Membership, now: Monotonic, profile: &Profile) -> bool {
+        let is_responsive = |member: &&NodeId| self.is_responsive(liveness, **member, now, profile);
+        membership.members.iter().filter(is_responsive).count() >= majority(membership.members.len())
+    }
+
+    /// The nodes that are not [responsive](Liveness::is_responsive), because they are dead, deaf,
+    /// mute, lossy or far too slow. There are none while the fault may be this node's own.
     pub(crate) fn unresponsive(
         &self,
         liveness: &Liveness,
@@ -565,13 +604,11 @@ impl Detector {
         now: Monotonic,
         profile: &Profile,
     ) -> Vec<NodeId> {
-        let is_late = |node: &NodeId| !liveness.has_echo(*node, now, profile);
-        let late = Vec::from_iter(self.signs.keys().filter(|node| *node != self.own).filter(is_late));
-        let responsive = membership.members.iter().filter(|member| !late.contains(member));
-        if responsive.count() < majority(membership.members.len()) {
+        if !self.can_judge(liveness, membership, now, profile) {
             return Vec::new();
         }
-        late
+        let is_unresponsive = |node: &NodeId| !self.is_responsive(liveness, *node, now, profile);
+        self.signs.keys().filter(is_unresponsive).collect()
     }
 
     /// The nodes whose logs are out of space, so that their streams are about to stop. There are
@@ -712,9 +749,15 @@ impl Detector {
         }
         let mut removed = self.suspects(liveness, membership, is_fenced, now, profile);
         removed.retain(|suspect| may_remove(*suspect));
-        let stay: BTreeSet<NodeId> = coordinators().filter(|node| !removed.contains(node)).collect();
-        let unresponsive = self.unresponsive(liveness, membership, now, profile);
-        let responsive = waiting.iter().filter(|node| !unresponsive.contains(node));
+        let mut stay: BTreeSet<NodeId> = coordinators().filter(|node| !removed.contains(node)).collect();
+        if self.is_in_crash_loop && liveness.has_pre_vote && stay.len() > 1 {
+            stay.remove(&self.own);
+        }
+        // A node with sick links readmits nobody. Two of them would readmit each other, and every
+        // round of such an attempt would stall the healthy ones.
+        let can_judge = self.can_judge(liveness, membership, now, profile);
+        let is_responsive = |node: &&NodeId| can_judge && self.is_responsive(liveness, **node, now, profile);
+        let responsive = waiting.iter().filter(is_responsive);
         let fit = responsive.filter(|node| self.is_fit(liveness, **node, now, profile));
         let mut wish: BTreeSet<NodeId> = stay.iter().chain(fit).copied().collect();
         if wish.is_empty() {
@@ -741,8 +784,9 @@ impl Detector {
             compared_at,
             slept,
             seated,
+            is_in_crash_loop,
         } = self;
-        (own, scope, compared_at, slept, seated).hash(state);
+        (own, scope, compared_at, slept, seated, is_in_crash_loop).hash(state);
         (
             liveness.active_since,
             liveness.forgiven_at,

@@ -77,6 +77,9 @@ pub enum Message {
     Declared(Declared),
     /// The coordinators that the sender would remove. It is sent from level 7 on.
     Suspicion(Suspicion),
+    /// The number of this frame, by which the receiver notices lost ones. Some frames have one, from
+    /// level 7 on.
+    Serial(Serial),
 }
 
 impl Message {
@@ -87,6 +90,7 @@ impl Message {
             Self::Row(row) => row.epoch,
             Self::Fetch(fetch) => fetch.epoch,
             Self::Suspicion(suspicion) => suspicion.epoch,
+            Self::Serial(serial) => serial.epoch,
             Self::Prepare(prepare) => prepare.epoch,
             Self::Promise(promise) => promise.epoch,
             Self::Accept(accept) => accept.decree.ends(),
@@ -119,6 +123,15 @@ pub struct Suspicion {
     pub epoch: Epoch,
     /// The coordinators, and the sender itself if its log is out of space.
     pub suspects: Vec<NodeId>,
+}
+
+/// "This is the next of the frames that I number for you."
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+pub struct Serial {
+    /// The epoch that the sender is in. The numbers continue through all epochs.
+    pub epoch: Epoch,
+    /// It wraps around.
+    pub number: u8,
 }
 
 /// "Promise me this ballot, and fence the epoch." The sender wants to end the epoch.

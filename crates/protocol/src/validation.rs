@@ -135,7 +135,7 @@ pub fn validate(message: &Message) -> Result<(), InvalidMessage> {
             at_most("keys and ranges of a query", query.parts(), limits::QUERY_PARTS_MAX)
         }
         // These are checked against what is known of their sender.
-        Message::Hello(_) | Message::Host(_) | Message::Ask(_) | Message::Promised(_) => Ok(()),
+        Message::Hello(_) | Message::Host(_) | Message::Ask(_) | Message::Promised(_) | Message::Serial(_) => Ok(()),
         Message::Acquainted(acquainted) => at_most("known peers", acquainted.met.len(), limits::ACQUAINTANCES_MAX),
     }
 }

@@ -136,6 +136,7 @@ impl Watcher {
                 | Message::Ask(_)
                 | Message::Promised(_)
                 | Message::Host(_)
+                | Message::Serial(_)
                 | Message::Hello(_) => {}
             }
         }

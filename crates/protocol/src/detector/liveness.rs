@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use super::everybody;
+use super::loss::Loss;
 use super::pauses::Pauses;
 use crate::config::{Membership, Profile};
 use crate::node_map::NodeMap;
@@ -24,7 +25,10 @@ pub(crate) struct Liveness {
     pub(super) forgiven_at: Monotonic,
     /// The sum of the times that did not count as silence of other nodes.
     pub(super) forgiven: Duration,
-    /// Whether a majority must suspect a coordinator before it is removed.
+    /// Whether any frame has had an echo. Replicas that share a process send none.
+    has_echoes: bool,
+    /// Whether a majority must suspect a coordinator before it is removed. Frames are numbered from
+    /// then on too.
     pub(crate) has_pre_vote: bool,
     /// Whether the log of this process is out of space.
     pub(crate) is_log_full: bool,
@@ -39,6 +43,7 @@ pub(super) struct Heard {
     pub(super) last_message: Monotonic,
     /// When it last showed that it receives this node's frames, and soon enough to coordinate.
     pub(super) echoed_at: Monotonic,
+    loss: Loss,
     /// Since when it has been heard without a pause.
     pub(super) steady_since: Monotonic,
     /// How long its messages are on their way.
@@ -69,6 +74,7 @@ impl Liveness {
             active_since: None,
             forgiven_at: now,
             forgiven: Duration::ZERO,
+            has_echoes: false,
             has_pre_vote: false,
             is_log_full: false,
         };
@@ -92,6 +98,7 @@ impl Liveness {
     pub(super) fn succeed(&self, nodes: impl IntoIterator<Item = NodeId>, now: Monotonic) -> Self {
         let mut next = Self {
             forgiven: self.forgiven,
+            has_echoes: self.has_echoes,
             has_pre_vote: self.has_pre_vote,
             is_log_full: self.is_log_full,
             ..Self::new(nodes, now)
@@ -123,6 +130,7 @@ impl Liveness {
         let Some(heard) = self.nodes.get_mut(&node) else {
             return;
         };
+        self.has_echoes = true;
         if heard.is_unmeasured {
             (heard.greets_until, heard.is_unmeasured) = (now.plus(2 * trip), false);
         }
@@ -133,11 +141,28 @@ impl Liveness {
         }
     }
 
-    /// Whether `node` has echoed a frame of this node in time, within `suspect_after`.
+    /// The number for a frame to `node` that leaves now, if it gets one.
     #[inline]
-    pub(crate) fn has_echo(&self, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
-        let echoed_at = self.nodes.get(&node).map_or(Monotonic(0), |heard| heard.echoed_at);
-        now.since(echoed_at) < profile.suspect_after
+    pub(crate) fn serial_for(&mut self, node: NodeId, now: Monotonic) -> Option<u8> {
+        if !self.has_pre_vote {
+            return None;
+        }
+        self.nodes.get_mut(&node)?.loss.number(now)
+    }
+
+    /// Notes that a numbered frame of `node` has arrived.
+    pub(crate) fn on_serial(&mut self, node: NodeId, number: u8) {
+        if let Some(heard) = self.nodes.get_mut(&node) {
+            heard.loss.on_number(number);
+        }
+    }
+
+    /// Whether the links between this node and another one are healthy: it has echoed a frame in
+    /// time, within `suspect_after`, and most of its own frames arrive.
+    #[inline]
+    pub(crate) fn is_responsive(&self, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
+        let is_healthy = |heard: &Heard| now.since(heard.echoed_at) < profile.suspect_after && !heard.loss.is_heavy();
+        !self.has_echoes || self.nodes.get(&node).is_some_and(is_healthy)
     }
 
     /// Notes that another node says that its log is out of space.

@@ -453,6 +453,7 @@ fn a_node_that_is_heard_coordinates_only_while_it_echoes_in_time() {
             (nodes(&without), None)
         );
         assert_eq!(wish(&all, false, sick), None, "the fault may be this node's");
+        assert_eq!(wish(&without, false, sick), None, "so it readmits nobody either");
     }
 }
 

@@ -198,8 +198,8 @@ impl GroupState {
         {
             // A peer that was silent until now may have waited for the time as well.
             self.epochs.succession.begin(&mut process.liveness, raw.monotonic);
-            let detector = self.epochs.succession.detector();
-            detector.recall_suspensions(&self.epochs.decrees, process.time.corrected(raw));
+            let now = process.time.corrected(raw);
+            self.epochs.succession.recall(&self.epochs.decrees, now);
             process.declarations.begun_at = raw.monotonic;
             let unmet = |node| !process.time.has_answered(node);
             process
@@ -414,7 +414,7 @@ impl GroupState {
         let Some(hello) = hello else { return true };
         if matches!(
             message,
-            Message::Decided(_) | Message::Declared(_) | Message::Acquainted(_)
+            Message::Decided(_) | Message::Declared(_) | Message::Acquainted(_) | Message::Serial(_)
         ) {
             return true;
         }
@@ -434,7 +434,7 @@ impl GroupState {
         };
         let is_refused = |node| self.leads() && process.identity.peers.is_refused(node);
         match message {
-            Message::Fetch(_) | Message::SnapshotRequest(_) | Message::Declared(_) => true,
+            Message::Fetch(_) | Message::SnapshotRequest(_) | Message::Declared(_) | Message::Serial(_) => true,
             // If this node takes nothing from a node, it does not take that node's row from a third
             // one either.
             Message::Row(row) => row.node == from || is_known() && !is_refused(row.node),

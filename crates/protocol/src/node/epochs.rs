@@ -202,6 +202,7 @@ impl GroupState {
             | Message::Ask(_)
             | Message::Promised(_)
             | Message::Host(_)
+            | Message::Serial(_)
             | Message::Hello(_) => unreachable!("routed elsewhere"),
         }
         self.say_all(said);

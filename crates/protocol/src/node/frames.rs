@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use super::super::message::Message;
+use super::super::message::{Message, Serial};
 use super::super::pacing::{GROUPS_ROUND_RECORDS_MAX, ROUND_RECORDS_MAX};
 use super::super::{Bug, Effect};
 use super::period::Period;
@@ -260,6 +260,12 @@ impl GroupState {
             // Usually a hello, an append and a row, and now and then another message.
             let mut messages = Vec::with_capacity(4);
             messages.extend(self.introduction(process, peer, raw));
+            if self.leads()
+                && let Some(number) = process.liveness.serial_for(peer, raw.monotonic)
+            {
+                let epoch = self.membership().epoch;
+                messages.push(Message::Serial(Serial { epoch, number }));
+            }
             let for_peer = self.links.outbox.extract_if(.., |(to, _)| *to == peer);
             messages.extend(for_peer.map(|(_, message)| message));
             let period = &mut self.epochs.period;

@@ -258,6 +258,10 @@ impl GroupState {
             self.on_declared(process, from, declared);
             return;
         }
+        if let Message::Serial(serial) = message {
+            process.liveness.on_serial(from, serial.number);
+            return;
+        }
         if let Message::Acquainted(acquainted) = &message {
             self.on_acquainted(process, acquainted);
             return;
@@ -307,6 +311,7 @@ impl GroupState {
             Message::Declared(_)
             | Message::Acquainted(_)
             | Message::Logged(_)
+            | Message::Serial(_)
             | Message::Hello(_)
             | Message::Host(_) => {
                 unreachable!("taken in before")

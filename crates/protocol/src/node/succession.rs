@@ -28,7 +28,7 @@ use super::super::{Planted, SyncMark};
 use plimsoll_core::id::NodeId;
 use plimsoll_core::quorum::majority;
 use plimsoll_core::record::Skip;
-use plimsoll_core::time::{Hlc, Monotonic};
+use plimsoll_core::time::{Hlc, Monotonic, Now};
 
 /// One node's part in ending one epoch.
 #[derive(Clone, Debug)]
@@ -178,6 +178,14 @@ impl Succession {
         self.look_at = now;
     }
 
+    /// Learns from earlier epoch changes which nodes have been sick, including this one.
+    pub(super) fn recall(&mut self, decrees: &[Decree], now: Now) {
+        self.detector.recall_suspensions(decrees, now);
+        if self.is_resumed {
+            self.detector.recall_crash(decrees, now);
+        }
+    }
+
     /// Notes which coordinators another member suspects.
     pub(super) fn on_suspicion(&mut self, member: NodeId, suspicion: Suspicion, now: Monotonic) {
         assert!(self.ending.is_member(member), "only members may say this");
@@ -223,7 +231,7 @@ impl Succession {
 
     /// Whether `node` is [unresponsive](Detector::unresponsive).
     pub(super) fn is_unresponsive(&self, liveness: &Liveness, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
-        if node == self.own || liveness.has_echo(node, now, profile) {
+        if node == self.own || liveness.is_responsive(node, now, profile) {
             return false;
         }
         let unresponsive = self.detector.unresponsive(liveness, &self.ending, now, profile);
@@ -237,9 +245,13 @@ impl Succession {
         members.iter().filter(is_live).count() >= majority(members.len())
     }
 
-    /// The nodes that are silent now, ascending. The list is empty if no majority is heard, because
-    /// then this node may be the one that is cut off.
+    /// The nodes that are silent now, ascending. The list is empty if this node is suspended or
+    /// hears no majority, because the fault may then be its own, and clients would prefer it to the
+    /// healthy nodes that it names.
     pub(super) fn silent(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> Vec<NodeId> {
+        if self.detector.is_suspended(self.own, &self.ending, now) {
+            return Vec::new();
+        }
         let silent = self.detector.silent(liveness, now, profile);
         let members = &self.ending.members;
         let heard = members.iter().filter(|member| !silent.contains(member)).count();

@@ -164,8 +164,11 @@ impl Succession {
         }) = self.aim.clone()
         {
             // A coordinator has rested already, if it had to.
-            let is_fit =
-                |member| self.ending.is_coordinator(member) || self.detector.is_fit(liveness, member, now, profile);
+            let is_fit = |member| {
+                self.ending.is_coordinator(member)
+                    || self.detector.is_fit(liveness, member, now, profile)
+                        && !self.is_unresponsive(liveness, member, now, profile)
+            };
             let is_able = |member: &NodeId| {
                 !self.ending.is_member(*member) || self.is_live(liveness, *member, now, profile) && is_fit(*member)
             };

@@ -329,7 +329,10 @@ impl Detector {
         }
         if self.scope != Scope::Borrowed {
             for heard in liveness.nodes.values_mut() {
-                (heard.at, heard.last_message, heard.echoed_at) = (now, now, now);
+                (heard.at, heard.last_message) = (now, now);
+                if !heard.is_echo_late {
+                    heard.echoed_at = now;
+                }
             }
         }
     }

@@ -43,6 +43,8 @@ pub(super) struct Heard {
     pub(super) last_message: Monotonic,
     /// When it last showed that it receives this node's frames, and soon enough to coordinate.
     pub(super) echoed_at: Monotonic,
+    /// Whether its last echo took too long. No excuse for its silence makes up for that.
+    pub(super) is_echo_late: bool,
     loss: Loss,
     /// Since when it has been heard without a pause.
     pub(super) steady_since: Monotonic,
@@ -135,7 +137,8 @@ impl Liveness {
             (heard.greets_until, heard.is_unmeasured) = (now.plus(2 * trip), false);
         }
         // An epoch commits nothing until each of its coordinators has learnt of it and answered.
-        if trip < TERRESTRIAL_ROUND_TRIP_MAX.max(profile.suspect_after / 2) {
+        heard.is_echo_late = trip >= TERRESTRIAL_ROUND_TRIP_MAX.max(profile.suspect_after / 2);
+        if !heard.is_echo_late {
             // A node that receives nothing repeats its last echo, with a longer time each time.
             heard.echoed_at = heard.echoed_at.max(now.minus(held));
         }

@@ -372,9 +372,8 @@ impl GroupState {
                 process.identity.refused_by.remove(&from);
                 let held = std::time::Duration::from_micros(held_us);
                 let trip = raw.monotonic.since(sent).saturating_sub(held);
-                process
-                    .liveness
-                    .on_echo(from, trip, held, raw.monotonic, &self.config.profile);
+                // The longer timeouts of an idle cluster are for silence, and not for slow links.
+                process.liveness.on_echo(from, trip, held, raw.monotonic, &self.profile);
                 process.lead.on_round_trip(from, trip, raw.monotonic);
                 process.time.on_answer(from, hello.wall, sent, held, raw.monotonic);
             }

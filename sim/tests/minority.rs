@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use plimsoll_sim::internal::report::Judgement;
-use plimsoll_sim::scenario::Scenario;
+use plimsoll_sim::scenario::{Scenario, Transport};
 use plimsoll_workload::history::Phase;
 
 const REGIONS: [&str; 5] = ["us-east-1", "us-west-2", "eu-west-1", "eu-central-1", "ap-northeast-1"];
@@ -91,7 +91,10 @@ fn two_nodes_with_slow_links_do_not_readmit_each_other() {
 
 #[test]
 fn a_node_with_lossy_links_is_readmitted_only_when_the_loss_has_ended() {
-    let changes = epoch_changes(&scenario("", &[1], &links_of(&[1], "loss = 0.5")));
+    let mut scenario = scenario("", &[1], &links_of(&[1], "loss = 0.5"));
+    // The model of QUIC repeats a lost frame whole, with its number. Real nodes repeat only records.
+    scenario.world.network.transport = Transport::Datagrams;
+    let changes = epoch_changes(&scenario);
     assert!((1..=2).contains(&changes), "{changes}");
 }
 

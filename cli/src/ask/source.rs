@@ -41,7 +41,7 @@ pub(crate) struct Source {
     pub(crate) folder: Option<PathBuf>,
     /// With --folder, go on although its log cannot be replayed to the end, so that acknowledged
     /// transactions may be missing.
-    #[arg(long, requires = "folder")]
+    #[arg(long, requires = "stopped")]
     accept_loss: bool,
 }
 

@@ -163,9 +163,9 @@ impl Detector {
         }
     }
 
-    /// Notes that this node has restarted in the epoch of the last decree. A node that always returns
-    /// before the others have agreed to remove it would stall them at every crash, so the second
-    /// time it removes itself, and gets a backoff like any other.
+    /// Notes that this node has restarted in the epoch of the last decree. A node that always
+    /// returns before the others have agreed to remove it would stall them at every crash, so the
+    /// second time it removes itself, and gets a backoff like any other.
     pub(crate) fn recall_crash(&mut self, decrees: &[Decree], now: Now) {
         let is_recent_crash = |decree: &Decree| decree.only_renews() && age_of(decree, now) < CRASH_LOOP_WITHIN;
         self.is_in_crash_loop = decrees.last().is_some_and(is_recent_crash);

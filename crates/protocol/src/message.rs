@@ -77,8 +77,8 @@ pub enum Message {
     Declared(Declared),
     /// The coordinators that the sender would remove. It is sent from level 7 on.
     Suspicion(Suspicion),
-    /// The number of this frame, by which the receiver notices lost ones. Some frames have one, from
-    /// level 7 on.
+    /// The number of this frame, by which the receiver notices lost ones. Some frames have one,
+    /// from level 7 on.
     Serial(Serial),
 }
 

@@ -30,9 +30,9 @@ use plimsoll_protocol::hello::Acquaintance;
 /// The pause before the other nodes are asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 
-/// The subdirectory of an empty folder that says which cluster its node should found with the others.
-/// It holds the files that [`Plimsoll::begin`](crate::Plimsoll::begin) writes. Unlike those files in the
-/// folder itself, it is safe to put into every empty folder, as a manifest does.
+/// The subdirectory of an empty folder that says which cluster its node should found with the
+/// others. It holds the files that [`Plimsoll::begin`](crate::Plimsoll::begin) writes. Unlike those
+/// files in the folder itself, it is safe to put into every empty folder, as a manifest does.
 const PROPOSAL: &str = "proposal";
 
 /// The cluster of a node.
@@ -125,8 +125,8 @@ impl Founders {
         })
     }
 
-    /// Proposes a cluster with the members and groups of `model`. It gets an id of its own, since an
-    /// earlier cluster may have been founded from the same files.
+    /// Proposes a cluster with the members and groups of `model`. It gets an id of its own, since
+    /// an earlier cluster may have been founded from the same files.
     pub(super) fn like(self, model: Founded) -> Result<Self, OpenError> {
         let founders = Self::new(self.own, Some(&model.genesis.first.members), self.others.into_iter())?;
         Ok(Self {

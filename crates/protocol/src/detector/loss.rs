@@ -1,8 +1,8 @@
 //! The share of a peer's frames that are lost on their way here.
 //!
 //! Promises and echoes are repeated in every frame, so they get through even heavy loss. Records do
-//! not, and each lost one stalls all commits for a round trip or more. So nodes number some of their
-//! frames, and count the numbers that they miss.
+//! not, and each lost one stalls all commits for a round trip or more. So nodes number some of
+//! their frames, and count the numbers that they miss.
 
 use std::time::Duration;
 

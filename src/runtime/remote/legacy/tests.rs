@@ -235,7 +235,8 @@ fn a_dry_run_of_version_0_calls_a_query() {
 
 #[tokio::test]
 async fn only_the_caller_of_a_query_takes_a_write_to_the_empty_key_for_its_basis() {
-    // At snapshot 5: the output 7, a write of "until 9, no build" to the empty key, no cost or reads.
+    // At snapshot 5: the output 7, a write of "until 9, no build" to the empty key, no cost or
+    // reads.
     const TRIED: &[u8] = &[8, 0, 5, 1, 0, 1, 7, 1, 0, 1, 2, 9, 0, 0, 0, 0, 0];
     for callee in [Callee::Thunk, Callee::Query] {
         let mut call = call_in(&client(), &around_call(&[6, 2], &[]));

@@ -76,7 +76,8 @@ impl Probation {
             self.last = match self.indexes.get(&call.thunk) {
                 Some(index) => *index,
                 None if !call.is_of_program() && !call.is_switch() => return,
-                // These rehearse the program's code themselves, which is cheaper than repeating a batch.
+                // These rehearse the program's code themselves, which is cheaper than repeating a
+                // batch.
                 None if call.is_maintenance() => return self.seed(transaction),
                 None => {
                     self.indexes.insert(call.thunk.clone(), self.thunks.len());
@@ -92,7 +93,8 @@ impl Probation {
         if registry.has_probation() && (is_unproven || conduct.has_differed || conduct.calls % SAMPLED_ONE_IN == 0) {
             let mut runs = runs(registry.mean_time(&call.thunk), conduct.has_differed);
             if is_unproven && !is_new && !conduct.has_differed {
-                // A thunk that keeps aborting stays on probation, and must not slow the others much.
+                // A thunk that keeps aborting stays on probation, and must not slow the others
+                // much.
                 runs = runs.min(RUNS_MIN);
             }
             if is_unproven && is_proof(transaction) {

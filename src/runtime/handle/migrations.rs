@@ -6,14 +6,13 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use plimsoll_core::key::Value;
 use plimsoll_core::table::catalog::TABLES;
-use plimsoll_core::table::{Definition, name_in};
+use plimsoll_core::table::name_in;
+use plimsoll_core::thunk::RESERVED_PREFIX;
 use plimsoll_core::thunk::job::OWN_PREFIX;
-use plimsoll_core::thunk::{RESERVED_PREFIX, Registry};
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::ThunkId;
 use plimsoll_protocol::{Query, ReadMode, Refusal};
@@ -22,40 +21,9 @@ use tokio::time::{Instant, sleep};
 use super::Compiled;
 use super::database::Plimsoll;
 use super::error::{ReadError, SubmitError, Unavailable};
+use super::migrated_at::migrating;
 
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
-
-/// The earliest snapshot in which all migrations of the program were seen done, or [`Hlc::MAX`].
-pub(super) struct MigratedAt(AtomicU64);
-
-impl MigratedAt {
-    pub(super) fn of(registry: &Registry) -> Self {
-        let migrated_at = Self(AtomicU64::new(Hlc::ZERO.bits()));
-        migrated_at.forget(registry);
-        migrated_at
-    }
-
-    pub(super) fn forget(&self, registry: &Registry) {
-        if migrating(registry).next().is_some() {
-            self.0.store(Hlc::MAX.bits(), Ordering::Relaxed);
-        }
-    }
-
-    #[inline]
-    fn get(&self) -> Hlc {
-        Hlc::from_bits(self.0.load(Ordering::Relaxed))
-    }
-
-    #[inline]
-    pub(super) fn is_unknown(&self) -> bool {
-        self.get() == Hlc::MAX
-    }
-}
-
-/// The tables with migrations for which calls wait.
-fn migrating(registry: &Registry) -> impl Iterator<Item = &Definition> {
-    registry.tables().filter(|table| !table.awaited_migrations().is_empty())
-}
 
 impl Plimsoll {
     /// A handle whose reads of tables and built-in thunks do not wait for
@@ -160,7 +128,7 @@ impl Plimsoll {
         let rows = match unlimited.read(mode, query).await {
             // That of its certificate hides the migrations for good.
             Err(ReadError::Refused(Refusal::OutOfScope { .. })) => {
-                migrated_at.0.store(Hlc::ZERO.bits(), Ordering::Relaxed);
+                migrated_at.lower_to(Hlc::ZERO);
                 return Ok(awaited);
             }
             rows => rows?,
@@ -180,7 +148,7 @@ impl Plimsoll {
             }
         }
         if are_done && awaited.is_empty() {
-            migrated_at.0.fetch_min(rows.at.bits(), Ordering::Relaxed);
+            migrated_at.lower_to(rows.at);
         } else {
             migrated_at.forget(&registry);
         }

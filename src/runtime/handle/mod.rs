@@ -15,6 +15,7 @@ pub(super) mod key_types;
 mod limited;
 pub(crate) mod live;
 mod live_turns;
+mod migrated_at;
 mod migrations;
 pub(crate) mod obstacles;
 pub(crate) mod plan;

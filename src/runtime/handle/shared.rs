@@ -14,7 +14,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
 
 use super::error::{ReadError, Unavailable};
-use super::migrations::MigratedAt;
+use super::migrated_at::MigratedAt;
 use super::subscribed::Subscribed;
 use super::together::{Together, strict_snapshot};
 use crate::net::{Address, Endpoint};

@@ -18,7 +18,7 @@ use super::catalog::{self, INDEXES, TABLES, TableState};
 use super::declaration::Declare;
 use super::definition::Definition;
 use super::entries::IndexEntries;
-use super::rehearsal::RowKinds;
+use super::row_kinds::RowKinds;
 use super::schema::{Entry, Schema};
 use super::writing::{link, owner_of};
 use super::{KeyType, Taken, name_in, range_of};

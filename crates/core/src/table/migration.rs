@@ -13,7 +13,7 @@ use super::catalog::{self, MigrationState, TABLES, TableState};
 use super::definition::{Definition, ForRow};
 use super::maintenance::next_of;
 use super::range_of;
-use super::rehearsal::RowKinds;
+use super::row_kinds::RowKinds;
 use super::schema::Entry;
 use crate::codec::{self, decode_value};
 use crate::key::{Key, Value};

@@ -6,10 +6,9 @@
 //! the code is repeated for the first row of each kind, where a kind is a cheap sign of the branch
 //! that was taken. Tests: `tests/table/waiting.rs`.
 
-use serde::{Deserialize, Serialize};
-
 use super::definition::{Definition, ForRow};
 use super::entries::IndexEntries;
+use super::row_kinds::RowKinds;
 use crate::codec::Annexed;
 use crate::key::{Key, Value};
 use crate::thunk::Evaluation;
@@ -17,34 +16,6 @@ use crate::transaction::Abort;
 
 /// So often the code runs for one row. Replicas judge alone, so they must all see it differ.
 const REHEARSALS: usize = 8;
-
-/// The kinds of rows that the present pass or migration has rehearsed.
-///
-/// Each sign has a set of its own, so that one with many values cannot crowd out the others. The
-/// sets are bitmaps, which bounds the number of rehearsals however large the table is.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct RowKinds {
-    /// By the number of writes, and whether the row itself has changed.
-    effects: u128,
-    /// By the change in the row's length.
-    growths: u128,
-    /// By the options, variants and lengths of lists in the row as it was.
-    parts: u128,
-}
-
-impl RowKinds {
-    /// Adds a row for which the code has made so many `writes`, among them perhaps the row's new
-    /// value. Returns whether it is the first of its kind.
-    fn insert(&mut self, before: &Value, after: Option<&Value>, writes: usize) -> bool {
-        let bit = |number: u64| 1_u128 << (number % u64::from(u128::BITS));
-        let known = *self;
-        let after = after.unwrap_or(before);
-        self.effects |= bit(2 * writes as u64 + u64::from(after != before));
-        self.growths |= bit(after.as_bytes().len().wrapping_sub(before.as_bytes().len()) as u64);
-        self.parts |= bit(Annexed::of(before.as_bytes()).map_or(0, |row| row.hash_of_parts()));
-        *self != known
-    }
-}
 
 impl Definition {
     /// Runs the step of a migration for one row.

@@ -9,8 +9,8 @@ use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::catalog::{MigrationState, TableState, indexes_of, state_of};
-use super::rehearsal::RowKinds;
 use super::row_key::RowKey;
+use super::row_kinds::RowKinds;
 use crate::codec;
 use crate::key::Value;
 use crate::thunk::Evaluation;

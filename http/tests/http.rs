@@ -401,7 +401,8 @@ async fn operators_see_health_status_and_metrics_without_a_token() {
         "plimsoll_transaction_stage_seconds_count{node=\"n1\",stage=\"ordered\"} 1",
         "plimsoll_state{node=\"n1\",state=\"sound\"} 1.0",
         "plimsoll_http_request_seconds_count{path=\"/v1/kv/{*key}\",method=\"PUT\",status=\"200\"} 1",
-        "plimsoll_strict_read_seconds_count{node=\"n1\"} 2",
+        // Two of them have checked the waiting jobs and actions when the database opened.
+        "plimsoll_strict_read_seconds_count{node=\"n1\"} 4",
         "plimsoll_refusals_total{node=\"n1\",cause=\"in_future\"} 1",
         "plimsoll_refusals_total{node=\"n1\",cause=\"overloaded\"} 0",
         "plimsoll_queue{node=\"n1\",queue=\"transactions\"} 0.0",

@@ -40,7 +40,6 @@ fn wide_walks_break_nothing_and_see_everything() {
 fn with_the_pre_vote_epochs_still_change_and_nothing_breaks() {
     let settings = Settings {
         pre_vote: true,
-        resignations: 1,
         disk: Disk::Instant,
         ..wide()
     };

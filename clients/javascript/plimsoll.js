@@ -277,9 +277,9 @@ wake?.()};try{for(;;){const now=performance.now();const[winner]=decided;if(winne
 control);nodes.push(...nodes.splice(0,nodes.indexOf(winner.node)));this.#latencies.shift();this.#latencies.
 push(now-winner.began);return await winner.result}if(!(now<end)||closed?.aborted)throw timedOut(last);
 const target=targets.reduce((best,other)=>other.due<best.due?other:best);const due=Math.max(nextStart,
-target.due);if(due<=now){void start(target,now);continue}await new Promise(resolve=>{const timer=setTimeout(
-resolve,Math.min(due,end)-now);wake=()=>{clearTimeout(timer);resolve()}})}}finally{closed?.removeEventListener(
-"abort",onClosed);for(const control of running)control.abort()}}};var Subscription=class{item;update={output:void 0,error:void 0,at:void 0,isConnected:false};failure;hasEnded=false;result;eventLength=0;#notify;constructor(name,args,notify){
+target.due);if(due<=now)void start(target,now);await new Promise(resolve=>{const timer=setTimeout(resolve,
+Math.min(Math.max(due,nextStart),end)-now);wake=()=>{clearTimeout(timer);resolve()}})}}finally{closed?.
+removeEventListener("abort",onClosed);for(const control of running)control.abort()}}};var Subscription=class{item;update={output:void 0,error:void 0,at:void 0,isConnected:false};failure;hasEnded=false;result;eventLength=0;#notify;constructor(name,args,notify){
 const text=stringify2(args)??"{}";this.item=`{"query":${JSON.stringify(name)},"arguments":${text}}`;
 this.#notify=notify}get weight(){return this.item.length+this.eventLength}onResult(said){const error=said.
 outcome==="aborted"?new Aborted(409,said):void 0;const result=stringify2([said.output,said.reason,said.

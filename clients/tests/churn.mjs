@@ -7,10 +7,11 @@ import { Plimsoll } from "plimsoll";
 
 const RESULT = "x".repeat(2000);
 const streams = new Set();
-const node = { subscriptionsMax: Infinity, streamsPeak: 0, results: 0 };
+const node = { subscriptionsMax: Infinity, streamsPeak: 0, results: 0, blockMs: 0 };
 const held = () => [...streams].reduce((sum, { length }) => sum + length, 0);
 
-globalThis.fetch = async (_, { body, headers }) => {
+globalThis.fetch = async (_, { body, headers, signal }) => {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, node.blockMs);
   const { subscriptions } = JSON.parse(body);
   const length = Math.min(subscriptions.length, node.subscriptionsMax - held());
   const stream = { length, token: headers.get("authorization") };
@@ -31,6 +32,7 @@ globalThis.fetch = async (_, { body, headers }) => {
       streams.delete(stream);
     },
   };
+  signal.addEventListener("abort", source.cancel);
   return new Response(new ReadableStream(source));
 };
 
@@ -76,6 +78,13 @@ const cases = {
     await addAtOnce(400);
     stops[0]();
     await add();
+  },
+
+  // The first request of a process loads its HTTP library, which blocks for long on a busy machine.
+  async blocked() {
+    node.blockMs = 700;
+    await add();
+    assert.equal(node.streamsPeak, 1);
   },
 };
 

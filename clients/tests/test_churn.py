@@ -191,7 +191,7 @@ def test_newcomers_join_the_open_stream_if_the_node_refuses_another(
     script.finish(client)
 
 
-@pytest.mark.parametrize("case", ["browser", "token", "full"])
+@pytest.mark.parametrize("case", ["browser", "token", "full", "blocked"])
 def test_the_javascript_client_against_a_mock(
     install: Callable[[str, str], Path], case: str
 ) -> None:

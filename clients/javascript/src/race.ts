@@ -89,12 +89,10 @@ export class Racer {
         if (!(now < end) || closed?.aborted) throw timedOut(last);
         const target = targets.reduce((best, other) => (other.due < best.due ? other : best));
         const due = Math.max(nextStart, target.due);
-        if (due <= now) {
-          void start(target, now);
-          continue;
-        }
+        if (due <= now) void start(target, now);
+        // It waits even if the attempt took long to start, so that an answer can arrive before the next.
         await new Promise<void>((resolve) => {
-          const timer = setTimeout(resolve, Math.min(due, end) - now);
+          const timer = setTimeout(resolve, Math.min(Math.max(due, nextStart), end) - now);
           wake = () => {
             clearTimeout(timer);
             resolve();

@@ -20,6 +20,7 @@
 //! A process hears each node once, so the detectors of all its groups borrow one [`Liveness`]. Each
 //! adds what it sees of its own streams.
 
+mod health;
 mod lag;
 mod liveness;
 mod loss;
@@ -37,6 +38,7 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 
+pub use self::health::PeerHealth;
 use self::lag::Lag;
 use self::liveness::Heard;
 pub(crate) use self::liveness::Liveness;
@@ -292,9 +294,10 @@ impl Detector {
             return coordinators.iter().filter(|node| **node < self.own).count();
         }
         // Only members propose, and it may be that none of them coordinates.
+        let now = self.heard(liveness, self.own).at;
         let is_able = |node: &&NodeId| match ending.is_coordinator(**node) {
             true => coordinators.contains(node),
-            false => self.is_live(liveness, **node, self.heard(liveness, self.own).at, profile),
+            false => self.health(liveness, **node, ending, now, profile).is_healthy(),
         };
         ending
             .members
@@ -419,9 +422,14 @@ impl Detector {
         }
     }
 
-    /// Lets the backoff of `node` begin again, because it says that it could not do its part.
-    pub(crate) fn prolong_backoff(&mut self, node: NodeId, now: Monotonic) {
-        if let Some(signs) = self.signs.get_mut(&node) {
+    /// Notes what `node`, which may be this one, says of whether it can evaluate.
+    pub(crate) fn on_fitness(&mut self, liveness: &mut Liveness, node: NodeId, is_fit: bool, now: Monotonic) {
+        if let Some(heard) = liveness.nodes.get_mut(&node) {
+            heard.fault_reported_at = if is_fit { None } else { Some(now) };
+        }
+        if !is_fit && let Some(signs) = self.signs.get_mut(&node) {
+            // Its backoff begins again, since a fault that comes and goes would stall all commits
+            // after each return.
             signs.rests_from = now;
         }
     }
@@ -462,12 +470,6 @@ impl Detector {
         }
     }
 
-    /// Whether `node` was heard within `suspect_after`. For this node itself it is always true.
-    pub(crate) fn is_live(&self, liveness: &Liveness, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
-        let (heard, is_known) = (self.heard(liveness, node), liveness.nodes.contains_key(&node));
-        node == self.own || is_known && !heard.is_gone && now.since(heard.at) < profile.suspect_after
-    }
-
     /// Whether `node` counts when code is checked. It does if it was heard recently. It also does
     /// if it coordinates and has not resigned, because no majority has agreed yet that it is gone.
     pub(crate) fn is_present(
@@ -479,11 +481,22 @@ impl Detector {
         profile: &Profile,
     ) -> bool {
         let has_resigned = self.signs.get(&node).is_some_and(|signs| signs.has_resigned);
-        membership.is_coordinator(node) && !has_resigned || self.is_live(liveness, node, now, profile)
+        let coordinates = membership.is_coordinator(node) && !has_resigned;
+        coordinates || self.health(liveness, node, membership, now, profile).is_heard()
     }
 
-    /// Whether `node`, which may have been removed, has been heard for long enough to coordinate.
-    pub(crate) fn is_fit(&self, liveness: &Liveness, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
+    /// Whether `node` may become a coordinator: it is healthy, and has served its backoff.
+    pub(crate) fn may_return(
+        &self,
+        liveness: &Liveness,
+        node: NodeId,
+        membership: &Membership,
+        now: Monotonic,
+        profile: &Profile,
+    ) -> bool {
+        if !self.health(liveness, node, membership, now, profile).is_healthy() {
+            return false;
+        }
         let rested = now.since(self.heard(liveness, node).steady_since);
         let is_rested = |signs: &Signs| match &self.seated {
             // The root group makes a node rest for long. If groups did so too, each might keep out
@@ -585,17 +598,6 @@ impl Detector {
             last.plus(patience)
         });
         due.filter(|due| *due > now).min().unwrap_or(Monotonic::NEVER)
-    }
-
-    fn is_responsive(&self, liveness: &Liveness, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
-        node == self.own || liveness.is_responsive(node, now, profile)
-    }
-
-    /// Whether this node's own links are healthy, which shows in a responsive majority. Otherwise
-    /// it cannot judge any other node.
-    fn can_judge(&self, liveness: &Liveness, membership: &Membership, now: Monotonic, profile: &Profile) -> bool {
-        let is_responsive = |member: &&NodeId| self.is_responsive(liveness, **member, now, profile);
-        membership.members.iter().filter(is_responsive).count() >= majority(membership.members.len())
     }
 
     /// The nodes that are not [responsive](Liveness::is_responsive), because they are dead, deaf,
@@ -759,10 +761,9 @@ impl Detector {
         // A node with sick links readmits nobody. Two of them would readmit each other, and every
         // round of such an attempt would stall the healthy ones.
         let can_judge = self.can_judge(liveness, membership, now, profile);
-        let is_responsive = |node: &&NodeId| can_judge && self.is_responsive(liveness, **node, now, profile);
-        let responsive = waiting.iter().filter(is_responsive);
-        let fit = responsive.filter(|node| self.is_fit(liveness, **node, now, profile));
-        let mut wish: BTreeSet<NodeId> = stay.iter().chain(fit).copied().collect();
+        let may_return = |node: &&NodeId| can_judge && self.may_return(liveness, **node, membership, now, profile);
+        let returning = waiting.iter().filter(may_return);
+        let mut wish: BTreeSet<NodeId> = stay.iter().chain(returning).copied().collect();
         if wish.is_empty() {
             // An epoch needs a coordinator.
             wish = waiting;

@@ -1,8 +1,7 @@
 //! What every part of the engine may see of its process, and ask of it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -24,11 +23,7 @@ use plimsoll_core::time::{Hlc, Monotonic, Now, Timestamp};
 use plimsoll_core::transaction::Transaction;
 use plimsoll_protocol::host::{Host, HostInput, News};
 use plimsoll_protocol::message::Message;
-use plimsoll_protocol::node::Node;
-
-/// A member that has not repeated for this long that it cannot evaluate has recovered. It exceeds
-/// the time between the steps of an idle node.
-const UNFIT_FOR: Duration = Duration::from_secs(3);
+use plimsoll_protocol::node::{Node, PeerHealth};
 
 /// The protocol's state, and the facts about the process that several parts rely on.
 #[derive(Debug)]
@@ -51,8 +46,6 @@ pub(crate) struct Context {
     pub(crate) origin: Origin,
     /// The members that have sent nothing since this start, or since they were last found silent.
     pub(crate) unheard: BTreeSet<NodeId>,
-    /// When each member, this one included, has last said that it cannot evaluate.
-    unfit: BTreeMap<NodeId, Monotonic>,
     /// The number of the last request to the host.
     requests: u64,
 }
@@ -115,7 +108,6 @@ impl Context {
             applied: Applied::default(),
             active: None,
             told_switch: None,
-            unfit: BTreeMap::new(),
             requests: 0,
         }
     }
@@ -171,41 +163,26 @@ impl Context {
         self.root.follows(node, self.active_build())
     }
 
-    /// Whether a node is live. The protocol gives a dead one the benefit of the doubt after each
-    /// start and idle time, but a record that trusted it could never be voided.
-    pub(crate) fn hears(&self, node: NodeId, now: Monotonic) -> bool {
-        self.root.hears_at(node, now) && !self.unheard.contains(&node)
+    /// The verdict on a node's health. It decides when to propose and whom new records
+    /// trust, but never whose consent a voiding needs.
+    pub(crate) fn health(&self, node: NodeId, now: Monotonic) -> PeerHealth {
+        if self.unheard.contains(&node) {
+            // The protocol gives a dead node the benefit of the doubt after each start and idle
+            // time, but a record that trusted it could never be voided.
+            return PeerHealth::Absent;
+        }
+        self.root.health(node, now)
     }
 
     pub(crate) fn note_silent_members(&mut self, now: Monotonic) {
         let members = self.root.all_members().into_iter();
-        self.unheard = members.filter(|member| !self.hears(*member, now)).collect();
-    }
-
-    pub(crate) fn note_fitness(&mut self, member: NodeId, is_fit: bool, now: Monotonic) {
-        if is_fit {
-            self.unfit.remove(&member);
-        } else {
-            self.unfit.insert(member, now);
-            // As a coordinator it would stall all commits until it is removed again.
-            self.root.prolong_backoff(member, now);
-        }
-    }
-
-    /// Whether a node is responsive, and nothing of its own keeps it from evaluating. This
-    /// decides when to propose and whom new records trust, but never whose consent a voiding needs.
-    pub(crate) fn can_evaluate(&self, node: NodeId, now: Monotonic) -> bool {
-        self.hears(node, now)
-            && !self.root.is_unresponsive(node, now)
-            && self
-                .unfit
-                .get(&node)
-                .is_none_or(|said_at| now.since(*said_at) >= UNFIT_FOR)
+        self.unheard = members.filter(|member| !self.health(*member, now).is_heard()).collect();
     }
 
     /// Those of `nodes` that have `build`, and can evaluate.
     pub(crate) fn running(&self, build: Build, nodes: &[NodeId], now: Monotonic) -> impl Iterator<Item = NodeId> {
-        let runs = move |node: &NodeId| self.root.build_of(*node) == Some(build) && self.can_evaluate(*node, now);
+        let runs =
+            move |node: &NodeId| self.root.build_of(*node) == Some(build) && self.health(*node, now).is_healthy();
         nodes.iter().copied().filter(runs)
     }
 
@@ -218,7 +195,7 @@ impl Context {
     /// The members of all groups that this node hears, and itself.
     pub(crate) fn live_members(&self, now: Monotonic) -> Vec<NodeId> {
         let mut members = self.root.all_members();
-        members.retain(|member| self.hears(*member, now));
+        members.retain(|member| self.health(*member, now).is_heard());
         members
     }
 

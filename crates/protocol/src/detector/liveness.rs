@@ -14,6 +14,10 @@ use plimsoll_core::time::Monotonic;
 /// No two regions are further apart than this while their links are healthy.
 const TERRESTRIAL_ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
 
+/// A node that has not repeated for this long that it cannot evaluate has recovered. It exceeds the
+/// time between the steps of an idle node.
+const FAULT_REPORT_LASTS: Duration = Duration::from_secs(3);
+
 /// The part of a [`Detector`](super::Detector) that depends on no group and no stream.
 #[derive(Clone, Debug)]
 pub(crate) struct Liveness {
@@ -56,6 +60,8 @@ pub(super) struct Heard {
     pub(super) dropped_at: Option<Monotonic>,
     /// When it has last said that its log is out of space.
     log_full_at: Option<Monotonic>,
+    /// When it has last said that it cannot evaluate, unless it has taken that back.
+    pub(super) fault_reported_at: Option<Monotonic>,
     pub(super) pauses: Pauses,
     /// Until when it may still be exchanging first greetings, each of which takes a round trip, and
     /// whether that is a guess because its distance is not known yet.
@@ -166,6 +172,12 @@ impl Liveness {
     pub(crate) fn is_responsive(&self, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
         let is_healthy = |heard: &Heard| now.since(heard.echoed_at) < profile.suspect_after && !heard.loss.is_heavy();
         !self.has_echoes || self.nodes.get(&node).is_some_and(is_healthy)
+    }
+
+    /// Whether a node has said recently that it cannot evaluate. It repeats that while it is true.
+    pub(super) fn has_reported_fault(&self, node: NodeId, now: Monotonic) -> bool {
+        let reported_at = self.nodes.get(&node).and_then(|heard| heard.fault_reported_at);
+        reported_at.is_some_and(|at| now.since(at) < FAULT_REPORT_LASTS)
     }
 
     /// Notes that another node says that its log is out of space.

@@ -82,7 +82,9 @@ impl Step<'_> {
             }),
             (Change::Move { group, to }, Some(seating)) => {
                 let is_new = |node| !seating.wanted(*group).contains(&node) && layout.fronts().contains(&node);
-                let silent = to.iter().find(|node| is_new(**node) && !self.root.hears(**node));
+                let silent = to
+                    .iter()
+                    .find(|node| is_new(**node) && !self.root.health(**node, self.now.monotonic).is_heard());
                 silent.map_or(Ok(()), |node| Err(SeatingError::Unreachable(*node)))
             }
             (Change::Rebuild(group), Some(seating)) => seating.check_group(*group).and_then(|()| {
@@ -141,7 +143,9 @@ impl Step<'_> {
         let layout = &self.host.layout;
         let wanted = layout.seating().map_or(&[][..], |seating| seating.wanted(group));
         !matches!(change, Change::Move { to, .. } if to.iter().any(|node| !wanted.contains(node)))
-            && layout.learners(group).all(|learner| self.root.hears(learner))
+            && layout
+                .learners(group)
+                .all(|learner| self.root.health(learner, self.now.monotonic).is_heard())
             && self.host.is_available(group, self.root, self.now.monotonic)
             && self.root.standing(self.now.monotonic).is_sound()
     }

@@ -127,7 +127,8 @@ impl Step<'_> {
         let is_far_ahead = |member: NodeId| known.is_some_and(|(group, far)| !group.is_behind(member, far));
         let mut holders = self.host.layout.members(giver).to_vec();
         // I-32: the neighbour is the likeliest, unless it is silent or alone in being behind.
-        holders.sort_by_key(|member| (!self.root.hears(*member), !is_far_ahead(*member), *member != neighbour));
+        let is_absent = |member: NodeId| !self.root.health(member, now).is_heard();
+        holders.sort_by_key(|member| (is_absent(*member), !is_far_ahead(*member), *member != neighbour));
         source.asked = first;
         source.due_at = now.plus(self.root.one_way(holders[0]) * 2);
         for holder in source.asking.ask(&holders) {

@@ -252,15 +252,12 @@ impl Step<'_> {
             .members
             .iter()
             .take_while(|member| **member < own);
-        let turn = STAGGER * before.filter(|member| self.root.hears(**member)).count() as u32;
-        closed.by == own || now.since(seen_at) > turn + ATTEMPT_MAX * self.keeps_up(closed.by).into()
-    }
-
-    /// Whether a member can finish an attempt. One that receives nothing is still heard.
-    fn keeps_up(&self, member: NodeId) -> bool {
-        let evaluated = self.root.row_of(member).map_or(Hlc::ZERO, |row| row.evaluated);
-        let lag_max = self.root.profile().suspect_after * 2;
-        self.root.hears(member) && evaluated.max(self.root.epoch_start()).plus(lag_max) >= self.root.watermark()
+        let is_healthy = |member: NodeId| self.root.health(member, now).is_healthy();
+        let mut wait = STAGGER * before.filter(|member| is_healthy(**member)).count() as u32;
+        if is_healthy(closed.by) {
+            wait += ATTEMPT_MAX;
+        }
+        closed.by == own || now.since(seen_at) > wait
     }
 
     /// What the next decree should say for the attempt; `None` while its ranges are being read.

@@ -238,7 +238,7 @@ impl Step<'_> {
         members.sort_by_key(|member| {
             let distance = (*member != own).then(|| self.root.one_way(*member).as_millis() / NEAR_MS);
             (
-                !self.root.hears(*member),
+                self.root.health(*member, self.now.monotonic),
                 held.is_behind(*member, current),
                 distance,
                 *member != beside,

@@ -156,15 +156,16 @@ impl Node {
     /// Whether a member is heard whose build is not known yet.
     pub fn awaits_builds(&self, now: Monotonic) -> bool {
         self.process.declarations.awaits(
-            self.all_members()
-                .into_iter()
-                .filter(|member| self.hears_at(*member, now) && !self.state.is_mute(&self.process, *member, now)),
+            self.all_members().into_iter().filter(|member| {
+                self.health(*member, now).is_heard() && !self.state.is_mute(&self.process, *member, now)
+            }),
         )
     }
 
-    /// Keeps a member that was removed from the coordinators out for another backoff.
-    pub fn prolong_backoff(&mut self, member: NodeId, now: Monotonic) {
-        self.state.epochs.succession.detector().prolong_backoff(member, now);
+    /// Notes what a member, which may be this one, says of whether it can evaluate.
+    pub fn on_fitness(&mut self, member: NodeId, is_fit: bool, now: Monotonic) {
+        let detector = self.state.epochs.succession.detector();
+        detector.on_fitness(&mut self.process.liveness, member, is_fit, now);
     }
 
     /// Says how the engine's next [`Change::Skip`](crate::Change::Skip) of `record` is to be made.

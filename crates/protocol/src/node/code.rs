@@ -35,8 +35,9 @@ impl Node {
 
     /// Whether every member of every group is heard, and has declared this thunk.
     pub fn is_everywhere(&self, thunk: &ThunkId, now: Monotonic) -> bool {
-        let has =
-            |member: &NodeId| self.process.declarations.is_declared_by(*member, thunk) && self.hears_at(*member, now);
+        let has = |member: &NodeId| {
+            self.process.declarations.is_declared_by(*member, thunk) && self.health(*member, now).is_heard()
+        };
         self.all_members().iter().all(has)
     }
 

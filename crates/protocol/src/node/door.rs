@@ -216,7 +216,7 @@ impl GroupState {
     #[cold]
     fn follow_distances(&self, process: &mut Process, now: Monotonic) {
         let (succession, profile) = (&self.epochs.succession, &self.config.profile);
-        let is_alive = |node| succession.is_live(&process.liveness, node, now, profile);
+        let is_alive = |node| succession.health(&process.liveness, node, now, profile).is_healthy();
         let members = (self.config.id, &self.membership().members[..]);
         process.lead.look(members, &is_alive, now, profile);
     }

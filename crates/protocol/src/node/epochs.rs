@@ -332,7 +332,11 @@ impl GroupState {
                 self.epochs.period.membership(),
                 is_complete,
                 evaluated,
-                |node| succession.is_live(&process.liveness, node, now.monotonic, profile),
+                |node| {
+                    succession
+                        .health(&process.liveness, node, now.monotonic, profile)
+                        .is_heard()
+                },
                 now.monotonic,
                 profile,
             ),

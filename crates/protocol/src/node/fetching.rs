@@ -117,12 +117,8 @@ impl GroupState {
         let Some(source) = self.replica.replay.as_ref().map(Replay::source) else {
             return self.ask(holders, &fetch);
         };
-        let is_live = self
-            .epochs
-            .succession
-            .is_live(&process.liveness, source, now, &self.config.profile);
         let health = SourceHealth {
-            is_up: is_live && self.other_members().contains(&source),
+            is_up: self.health(process, source, now).is_heard() && self.other_members().contains(&source),
             one_way: self.one_way(process, source),
         };
         let replay = self.replica.replay.as_mut().expect("it has a source");

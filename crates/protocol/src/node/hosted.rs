@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::super::config::Profile;
+use super::super::detector::PeerHealth;
 use super::super::{Effect, LogEntry, Refusal, SyncMark};
 
 use super::{GroupState, Node, Period, Process};
@@ -138,11 +139,6 @@ impl Node {
         self.state.check_takes(&self.process, now)
     }
 
-    /// Whether the process has heard `node` recently.
-    pub(crate) fn hears(&self, node: NodeId) -> bool {
-        self.hears_at(node, self.state.last_step)
-    }
-
     pub fn last_step(&self) -> Monotonic {
         self.state.last_step
     }
@@ -152,16 +148,9 @@ impl Node {
         self.state.epochs.promised()
     }
 
-    pub fn hears_at(&self, node: NodeId, now: Monotonic) -> bool {
-        let succession = &self.state.epochs.succession;
-        succession.is_live(&self.process.liveness, node, now, &self.state.config.profile)
-    }
-
-    /// Whether `node` fails to echo this node's frames in time, although a majority does. Such a
-    /// node may still be heard, but nothing should wait for it.
-    pub fn is_unresponsive(&self, node: NodeId, now: Monotonic) -> bool {
-        let succession = &self.state.epochs.succession;
-        succession.is_unresponsive(&self.process.liveness, node, now, &self.state.config.profile)
+    /// The verdict on the health of `node`.
+    pub fn health(&self, node: NodeId, now: Monotonic) -> PeerHealth {
+        self.state.health(&self.process, node, now)
     }
 
     /// Makes the frames of the process due for which another group has something. `has_records`

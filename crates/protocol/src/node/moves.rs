@@ -4,6 +4,7 @@
 //! See `docs/internals/groups.md#moving-a-replica`. The host decides which replicas the process
 //! has. Tests: `tests/groups/moves.rs`, and `sim/tests/moves.rs`.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::super::config::Membership;
@@ -175,24 +176,20 @@ impl GroupState {
         if self.replica.limit?.min(self.watermark()) <= self.epochs.epoch_start() {
             return None;
         }
-        let is_live = |node: NodeId| {
-            let succession = &self.epochs.succession;
-            succession.is_live(&process.liveness, node, now, &self.config.profile)
-        };
         let furthest = self.others_evaluated().fold(self.evaluated(), Hlc::max);
         let is_ready = |(joins, _): &&(NodeId, NodeId)| {
             let learner = moves
                 .learners
                 .get(joins)
-                .filter(|_| is_live(*joins) && plan.leaver.is_none());
+                .filter(|_| self.health(process, *joins, now).is_heard() && plan.leaver.is_none());
             learner.is_some_and(|learner| learner.evaluated.plus(NEARLY) >= furthest)
         };
-        // A dead member goes first, since the group is then safe again.
+        // A dead or sick member goes first, since the group is then safe again.
         let next = plan
             .replacements
             .iter()
             .filter(is_ready)
-            .min_by_key(|(_, leaves)| is_live(*leaves));
+            .min_by_key(|(_, leaves)| Reverse(self.health(process, *leaves, now)));
         let mut members = membership.members.clone();
         if let Some((joins, leaves)) = next {
             members.retain(|member| member != leaves);

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use plimsoll_core::encoding::{Decode, Encode};
 
-use super::super::detector::Rest;
+use super::super::detector::{PeerHealth, Rest};
 use super::super::hello::Unwelcome;
 use super::super::listed;
 use super::{GroupState, Node, Process};
@@ -283,8 +283,8 @@ impl Node {
                 .collect();
             return Standing::Starting { missing };
         }
-        let is_live = |member: &NodeId| root.hears_at(*member, now);
-        let missing: Vec<NodeId> = members().filter(|member| !is_live(member)).collect();
+        let is_missing = |member: &NodeId| !root.health(*member, now).is_heard();
+        let missing: Vec<NodeId> = members().filter(is_missing).collect();
         if membership.members.len() - missing.len() < majority(membership.members.len()) {
             return Standing::NoMajority { missing };
         }
@@ -313,6 +313,11 @@ impl Node {
 }
 
 impl GroupState {
+    pub(super) fn health(&self, process: &Process, node: NodeId, now: Monotonic) -> PeerHealth {
+        let succession = &self.epochs.succession;
+        succession.health(&process.liveness, node, now, &self.config.profile)
+    }
+
     pub(crate) fn resting(&self, process: &Process, now: Monotonic) -> BTreeMap<NodeId, Rest> {
         let succession = &self.epochs.succession;
         succession.resting(&process.liveness, now, &self.config.profile)

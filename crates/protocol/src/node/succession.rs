@@ -20,7 +20,7 @@ use self::suspicions::Suspicions;
 use super::super::acceptor::{Acceptor, Outbid};
 use super::super::config::{Membership, NodeConfig, Profile};
 use super::super::decree::{Answer, Ballot, Decree};
-use super::super::detector::{Detector, Liveness, Rest};
+use super::super::detector::{Detector, Liveness, PeerHealth, Rest};
 use super::super::message::{self, Accept, Accepted, Message, Promise, Suspicion};
 use super::super::placement::Placement;
 use super::super::proposer::Proposer;
@@ -224,25 +224,15 @@ impl Succession {
         }
     }
 
-    /// Whether `node` was heard recently.
-    pub(super) fn is_live(&self, liveness: &Liveness, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
-        self.detector.is_live(liveness, node, now, profile)
-    }
-
-    /// Whether `node` is [unresponsive](Detector::unresponsive).
-    pub(super) fn is_unresponsive(&self, liveness: &Liveness, node: NodeId, now: Monotonic, profile: &Profile) -> bool {
-        if node == self.own || liveness.is_responsive(node, now, profile) {
-            return false;
-        }
-        let unresponsive = self.detector.unresponsive(liveness, &self.ending, now, profile);
-        unresponsive.contains(&node)
+    pub(super) fn health(&self, liveness: &Liveness, node: NodeId, now: Monotonic, profile: &Profile) -> PeerHealth {
+        self.detector.health(liveness, node, &self.ending, now, profile)
     }
 
     /// Whether a majority of the members was heard recently.
     pub(super) fn hears_majority(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> bool {
         let members = &self.ending.members;
-        let is_live = |member: &&NodeId| self.is_live(liveness, **member, now, profile);
-        members.iter().filter(is_live).count() >= majority(members.len())
+        let is_heard = |member: &&NodeId| self.health(liveness, **member, now, profile).is_heard();
+        members.iter().filter(is_heard).count() >= majority(members.len())
     }
 
     /// The nodes that are silent now, ascending. The list is empty if this node is suspended or

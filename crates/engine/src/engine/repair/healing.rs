@@ -260,7 +260,7 @@ impl DamagedReplica {
             return;
         };
         let mut holders = peers.to_vec();
-        holders.retain(|peer| cx.root.hears_at(*peer, now.monotonic));
+        holders.retain(|peer| cx.root.health(*peer, now.monotonic).is_heard());
         let Some(first) = self.turn.checked_rem(holders.len()) else {
             return;
         };

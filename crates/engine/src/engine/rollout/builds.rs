@@ -308,7 +308,7 @@ impl Builds {
         self.announce_at = now.monotonic.plus(ANNOUNCE_EVERY);
         for member in cx.root.all_members() {
             let lags = cx.root.switches_of(member).is_some_and(|count| count < active.switches);
-            if member != cx.id() && lags && cx.hears(member, now.monotonic) {
+            if member != cx.id() && lags && cx.health(member, now.monotonic).is_heard() {
                 cx.send(member, PeerMessage::Active(Arc::clone(active)), now, effects);
             }
         }
@@ -321,7 +321,10 @@ impl Builds {
         let is_unconfirmed = |(_, node): (_, &Node)| {
             let members = &node.membership().members;
             members.len() - members.iter().filter(lags).count() < majority(members.len())
-                && members.iter().filter(lags).any(|member| cx.root.hears_at(*member, now))
+                && members
+                    .iter()
+                    .filter(lags)
+                    .any(|member| cx.root.health(*member, now).is_heard())
         };
         let is_switching = match own == active.build {
             // The first switch replaces no build.
@@ -355,7 +358,8 @@ impl Rollout {
     pub(crate) fn of(cx: &Context, now: Monotonic) -> Self {
         let groups = || cx.owners().map(|(_, node)| &node.membership().members);
         let evaluators = |members: &[NodeId], must_be_live: bool| {
-            let counts = |member: &&NodeId| !cx.follows(**member) && (!must_be_live || cx.can_evaluate(**member, now));
+            let counts =
+                |member: &&NodeId| !cx.follows(**member) && (!must_be_live || cx.health(**member, now).is_healthy());
             members.iter().filter(counts).count()
         };
         let members = cx.root.all_members().into_iter();

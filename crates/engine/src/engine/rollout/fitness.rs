@@ -56,7 +56,7 @@ impl Fitness {
         };
         if is_due {
             self.tell_at = (!is_fit).then(|| now.monotonic.plus(TELL_EVERY));
-            cx.note_fitness(cx.id(), is_fit, now.monotonic);
+            cx.root.on_fitness(cx.id(), is_fit, now.monotonic);
             cx.tell(&cx.root.all_members(), DeployMessage::Fit(is_fit), now, effects);
         }
     }

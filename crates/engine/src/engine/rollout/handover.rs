@@ -93,7 +93,7 @@ impl<C> Handover<C> {
             return;
         };
         let own = cx.registry.build().filter(|_| cx.active.is_some());
-        let is_other = |member: &NodeId| cx.root.follows(*member, own) && cx.hears(*member, now);
+        let is_other = |member: &NodeId| cx.root.follows(*member, own) && cx.health(*member, now).is_heard();
         let is_needed = |((_, node), bound): ((_, &Node), &Hlc)| {
             node.is_member() && node.membership().members.iter().any(is_other) && node.others_evaluated() < Some(*bound)
         };

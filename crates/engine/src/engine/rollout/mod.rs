@@ -88,7 +88,7 @@ impl<C> Deploys<C> {
             DeployMessage::TrustEnded(last) => self.handover.on_trust_ended(from, last),
             DeployMessage::Vacancy(vacancy) => self.builds.takeover.on_report(from, vacancy, now.monotonic),
             DeployMessage::Poisoned(call) => self.poison.on_stopped(from, call, now.monotonic),
-            DeployMessage::Fit(is_fit) => cx.note_fitness(from, is_fit, now.monotonic),
+            DeployMessage::Fit(is_fit) => cx.root.on_fitness(from, is_fit, now.monotonic),
             DeployMessage::Stuck(group, record) => self.stuck.on_report(from, group, record, now.monotonic),
         }
     }

@@ -71,7 +71,7 @@ impl Takeover {
         for (member, (vacancy, _)) in self
             .reports
             .iter()
-            .filter(|(member, _)| cx.can_evaluate(**member, now) && may_declare_tables(cx, **member))
+            .filter(|(member, _)| cx.health(**member, now).is_healthy() && may_declare_tables(cx, **member))
         {
             if let Some(build) = cx.root.build_of(*member) {
                 let (live, started) = builds.entry(build).or_default();

@@ -31,7 +31,7 @@ impl Trusting {
             return;
         };
         self.leaving.retain(|_, said_at| now.since(*said_at) < LEAVING_FOR);
-        let is_absent = |member: &NodeId| self.leaving.contains_key(member) || !cx.can_evaluate(*member, now);
+        let is_absent = |member: &NodeId| self.leaving.contains_key(member) || !cx.health(*member, now).is_healthy();
         let absent = cx.root.all_members().into_iter().filter(is_absent);
         let trusted = Trusted {
             absent: Vec::from_iter(absent).into(),
@@ -54,7 +54,8 @@ impl Trusting {
         // Only a host with groups lets calls wait for one.
         for (group, node) in cx.host.nodes() {
             let members = &node.membership().members;
-            let is_known = |member: &&NodeId| cx.hears(**member, now) && cx.root.build_of(**member).is_some();
+            let is_known =
+                |member: &&NodeId| cx.health(**member, now).is_heard() && cx.root.build_of(**member).is_some();
             if members.iter().filter(is_known).count() >= majority(members.len()) {
                 continue;
             }
@@ -77,9 +78,9 @@ impl Trusting {
             let stays = |node| cx.root.build_of(node) == Some(build) && !self.leaving.contains_key(&node);
             // A quarantined member stores records but keeps no results. If it is needed for the
             // majority, a held result would never be released.
-            match is_majority(&|node| cx.can_evaluate(node, now)) {
-                true => !is_majority(&|node| stays(node) && cx.can_evaluate(node, now)),
-                false => !is_majority(&|node| stays(node) && cx.hears(node, now)),
+            match is_majority(&|node| cx.health(node, now).is_healthy()) {
+                true => !is_majority(&|node| stays(node) && cx.health(node, now).is_healthy()),
+                false => !is_majority(&|node| stays(node) && cx.health(node, now).is_heard()),
             }
         });
         lacking.map(|(group, _)| group).collect()

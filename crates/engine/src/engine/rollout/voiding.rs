@@ -157,9 +157,9 @@ impl Voids {
         };
         let will_answer = |member: NodeId| {
             if proposal.asked_unfit.contains(&member) {
-                cx.hears(member, now)
+                cx.health(member, now).is_heard()
             } else {
-                cx.can_evaluate(member, now)
+                cx.health(member, now).is_healthy()
             }
         };
         let is_awaited_in_vain = |member: NodeId| !cx.root.unasked().contains(&member) && !will_answer(member);
@@ -188,7 +188,7 @@ impl Voids {
             earliest = earliest.max(preceded_at.plus(self.backoff + 2 * STAGGER));
         }
         let members = cx.node_of(group).membership().members.iter();
-        let ahead = members.filter(|member| **member < cx.id() && cx.can_evaluate(**member, now));
+        let ahead = members.filter(|member| **member < cx.id() && cx.health(**member, now).is_healthy());
         let due_at = earliest.plus(STAGGER * ahead.count() as u32);
         if now < due_at || !self.may_propose(cx) {
             return None;
@@ -265,7 +265,10 @@ impl Voids {
         assert!(asked.contains(&cx.id()), "R-2: a proposer is among those asked");
         assert!(skip.start() >= record.hlc, "R-2: earlier records may be applied");
 
-        let unfit = asked.iter().copied().filter(|member| !cx.can_evaluate(*member, now));
+        let unfit = asked
+            .iter()
+            .copied()
+            .filter(|member| !cx.health(*member, now).is_healthy());
         self.proposal = Some(Proposal {
             asked_unfit: unfit.collect(),
         });
@@ -457,7 +460,7 @@ fn is_missing(cx: &Context, group: GroupId, wanted: &Wanted, now: Monotonic) -> 
 fn candidates(cx: &Context, now: Monotonic) -> impl Iterator<Item = Vec<NodeId>> {
     let live = cx.live_members(now);
     let mut fit = live.clone();
-    fit.retain(|member| *member == cx.id() || cx.can_evaluate(*member, now));
+    fit.retain(|member| *member == cx.id() || cx.health(*member, now).is_healthy());
     let mut sets = vec![fit, live];
     sets.dedup();
     sets.into_iter().filter(|asked| asked.contains(&cx.id()))

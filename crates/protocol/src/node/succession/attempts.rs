@@ -163,14 +163,15 @@ impl Succession {
             unasked,
         }) = self.aim.clone()
         {
-            // A coordinator has rested already, if it had to.
-            let is_fit = |member| {
-                self.ending.is_coordinator(member)
-                    || self.detector.is_fit(liveness, member, now, profile)
-                        && !self.is_unresponsive(liveness, member, now, profile)
-            };
             let is_able = |member: &NodeId| {
-                !self.ending.is_member(*member) || self.is_live(liveness, *member, now, profile) && is_fit(*member)
+                if !self.ending.is_member(*member) {
+                    true
+                } else if self.ending.is_coordinator(*member) {
+                    // Only a majority's vote removes a coordinator that is heard.
+                    self.health(liveness, *member, now, profile).is_heard()
+                } else {
+                    self.detector.may_return(liveness, *member, &self.ending, now, profile)
+                }
             };
             let mut able: BTreeSet<NodeId> = match self.detector.is_borrowed() {
                 // The coordinators of a group that owns keys need not be its members.

@@ -15,12 +15,15 @@ SHIMS = ["cli/tests/cases/clock.c", "cli/tests/cases/full.c", "http/tests/monito
 class Harmable(Cluster):
     """A cluster whose nodes can be given a wrong clock, a full disk, a stall or a dead link."""
 
-    def __init__(self, directory, shims, size=3, **options):
+    def __init__(self, directory, shims, size=3, memory=None, **options):
         def environment(node):
             self.path(directory, "clock", node).write_text("0")
             files = {"CLOCK_OFFSET": "clock", "FULL": "full", "STALL": "stall", "CUT": "cut"}
             paths = {f"{name}_FILE": self.path(directory, one, node) for name, one in files.items()}
-            return {"LD_PRELOAD": shims, **{name: str(path) for name, path in paths.items()}}
+            variables = {"LD_PRELOAD": shims, **{name: str(path) for name, path in paths.items()}}
+            if memory:
+                variables["PLIMSOLL_MEMORY"] = memory
+            return variables
 
         super().__init__(directory, size, environment=environment, **options)
 

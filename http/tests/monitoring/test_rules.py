@@ -1,6 +1,5 @@
 """Each alert fires for its fault, and none on a healthy cluster."""
 
-import itertools
 import json
 import os
 import re
@@ -124,15 +123,18 @@ def test_evaluation_that_hangs(cluster, prometheus):
     prometheus.fires("EvaluationBehind", between=lambda: cluster.request(0, "PUT", "/v1/kv/key"))
 
 
+# A node with peers could be suspended as a coordinator on a loaded machine, and would then have no
+# records of its own. With little memory, the limit on the records of all nodes comes first.
+@pytest.mark.parametrize("cluster", [{"size": 1}, {"size": 1, "memory": "512MiB"}], indirect=True)
 def test_flushes_that_hang(cluster, prometheus):
-    keys = itertools.count()
-
-    def write():
-        for _ in range(20):
-            cluster.request(0, "PUT", f"/v1/kv/{next(keys)}", bytes(1_000_000))
-
     cluster.harm(0, "stall", "plimsoll-n1-flu")
-    prometheus.fires("QueueNearlyFull", between=write)
+    for key in range(500):
+        _, answer = cluster.request(0, "PUT", f"/v1/kv/{key}", bytes(1_000_000))
+        if re.search(rb"wait (to be flushed|for a flush)", answer):
+            break
+    else:
+        pytest.fail(f"no write was refused for the flush: {answer}")
+    prometheus.fires("QueueNearlyFull")
 
 
 def test_flushes_that_hang_under_a_hot_key(cluster, prometheus):

@@ -38,7 +38,7 @@ impl Default for Allowance {
 
 impl Node {
     /// The size of the records that are not flushed here.
-    pub(crate) fn unflushed_bytes(&self) -> usize {
+    pub fn unflushed_bytes(&self) -> usize {
         self.state.epochs.bytes_above(self.state.flushed())
     }
 }

@@ -19,6 +19,13 @@ impl Queue {
         let (length, limit) = (length as u64, limit as u64);
         Self { length, limit }
     }
+
+    /// Of two measures of one queue, the one that has used more of its limit.
+    fn or_fuller(self, other: Self) -> Self {
+        let own_share = u128::from(self.length) * u128::from(other.limit);
+        let other_share = u128::from(other.length) * u128::from(self.limit);
+        if other_share > own_share { other } else { self }
+    }
 }
 
 /// The queues whose limits make a replica refuse clients.
@@ -33,7 +40,8 @@ pub struct Queues {
     pub reads: Queue,
     /// Bytes of this node's transactions that a majority does not hold yet.
     pub unreplicated_bytes: Queue,
-    /// Bytes of this node's transactions whose writes are not flushed yet.
+    /// Bytes of transactions whose writes are not flushed yet: this node's own or those of all
+    /// nodes, whichever are nearer to their limit.
     pub unflushed_bytes: Queue,
     /// Bytes of answers that callers have not taken yet.
     pub answer_bytes: Queue,
@@ -46,12 +54,16 @@ impl Queues {
         let (unevaluated, unevaluated_max) = held().map(Node::records_waiting).max().unwrap_or_default();
         let longest = |all: (usize, usize), one: (usize, usize)| (all.0.max(one.0), all.1.max(one.1));
         let (unreplicated, unflushed) = held().map(Node::own_bytes_waiting).fold((0, 0), longest);
+        let own_unflushed = Queue::new(unflushed, STREAM_BYTES_KEPT_MAX);
+        // The memory budget limits the records of all coordinators. That limit comes first if the
+        // budget is small, or if most transactions arrive at other nodes.
+        let all_unflushed = Queue::new(held().map(Node::unflushed_bytes).sum(), host.limits.unflushed_bytes);
         Self {
             transactions,
             unevaluated: Queue::new(unevaluated, unevaluated_max),
             reads: Queue::new(node.reads_waiting(), READS_WAITING_MAX),
             unreplicated_bytes: Queue::new(unreplicated, UNSTABLE_BYTES_MAX),
-            unflushed_bytes: Queue::new(unflushed, STREAM_BYTES_KEPT_MAX),
+            unflushed_bytes: own_unflushed.or_fuller(all_unflushed),
             answer_bytes,
         }
     }

@@ -284,6 +284,27 @@ async fn two_members_with_lost_disks_refuse_each_other_if_one_has_the_genesis_fr
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_opens_again_waits_for_an_address_that_is_freed_late() {
+    let cluster = Cluster::begun("freed-late", 1, 1, Plimsoll::cluster());
+    cluster.open(1).await.shutdown().await;
+    // This socket stands for the node's own, whose connections drain slowly.
+    let taken = async {
+        loop {
+            match std::net::UdpSocket::bind(cluster.addresses[0]) {
+                Ok(socket) => break socket,
+                Err(_) => sleep(Duration::from_millis(20)).await,
+            }
+        }
+    };
+    let socket = timeout(PATIENCE, taken).await.expect("the address is freed");
+    tokio::spawn(async move {
+        sleep(Duration::from_secs(4)).await;
+        drop(socket);
+    });
+    cluster.open(1).await.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_has_moved_is_found_again() {
     let mut cluster = Cluster::new("moved", 4);
     let mut nodes = Vec::new();

@@ -1,11 +1,11 @@
 //! Opens a node: one replica in this process, the others elsewhere. Frames and requests come over
 //! QUIC.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use plimsoll_core::thunk::build::{Build, extend_hash};
@@ -44,9 +44,12 @@ use plimsoll_engine::replica::legacy::{admits_earlier_nodes, lift};
 use plimsoll_protocol::config::{NodeConfig, Profile, Start};
 use plimsoll_protocol::host::Restart;
 
-/// How long to wait for an address that is in use. A node of this process that was shut down frees
-/// its address soon, but not at once.
+/// How long to wait for an address that another process uses, which may be about to end.
 const ADDRESS_PATIENCE: Duration = Duration::from_secs(2);
+
+/// The same for an address at which this process has listened. A stopped node holds it until its
+/// connections have drained, which takes several round trips, and so seconds on a loaded machine.
+const OWN_ADDRESS_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The pause before the address is tried again.
 const ADDRESS_PAUSE: Duration = Duration::from_millis(20);
@@ -529,7 +532,10 @@ async fn endpoint_when_free(
     credentials: &Credentials,
     bounds: Bounds,
 ) -> Result<Endpoint, net::EndpointError> {
-    let until = Instant::now() + ADDRESS_PATIENCE;
+    static LISTENED_AT: Mutex<BTreeSet<SocketAddr>> = Mutex::new(BTreeSet::new());
+    let listened_at = || LISTENED_AT.lock().unwrap_or_else(PoisonError::into_inner);
+    let was_own = listened_at().contains(&listen);
+    let until = Instant::now() + if was_own { OWN_ADDRESS_TIMEOUT } else { ADDRESS_PATIENCE };
     loop {
         let opened = {
             let _in_loop = event_loop.handle().enter();
@@ -541,7 +547,11 @@ async fn endpoint_when_free(
             {
                 sleep(ADDRESS_PAUSE).await;
             }
-            opened => return opened,
+            Err(error) => return Err(error),
+            Ok(endpoint) => {
+                listened_at().insert(listen);
+                return Ok(endpoint);
+            }
         }
     }
 }

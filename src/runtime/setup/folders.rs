@@ -14,8 +14,8 @@ use plimsoll_engine::replica::Seed;
 use plimsoll_store::StoreError;
 use plimsoll_store::disk::{Disk, FolderDisk};
 
-/// How long the threads of a store may need to end after its last use.
-const CLOSING: Duration = Duration::from_secs(2);
+/// How long the threads of a store may need to end after its last use, on a loaded machine.
+const CLOSING: Duration = Duration::from_secs(10);
 
 /// A path that leads to the same place after the program has changed its working directory.
 pub(crate) fn absolute(folder: &Path) -> Result<PathBuf, StoreError> {

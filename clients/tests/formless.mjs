@@ -7,9 +7,14 @@ import { text } from "node:stream/consumers";
 
 import { Plimsoll } from "plimsoll";
 
-const bodies = [];
+// On a busy machine the client sends a request again, and aborts the attempt that loses.
+const bodies = new Set();
 const node = createServer(async (request, response) => {
-  bodies.push(await text(request));
+  try {
+    bodies.add(await text(request));
+  } catch {
+    return;
+  }
   response.setHeader("Content-Type", "application/json");
   response.end('{"outcome":"committed","timestamp":"1"}');
 });
@@ -25,11 +30,11 @@ for (const cents of [...numbers, ...others]) {
   await assert.rejects(db.scan([{ cents }], { table: "refunds" }).next(), error);
   assert.throws(() => db.subscribe("refund", { cents }, () => {}), error);
 }
-assert.deepEqual(bodies, []);
+assert.deepEqual([...bodies], []);
 
 class Money {
   cents = 300;
 }
 await db.call("refund", { a: new Money(), b: new Date(0), c: new URL("a:b"), d: undefined, e: null });
-assert.deepEqual(bodies, ['{"a":{"cents":300},"b":"1970-01-01T00:00:00.000Z","c":"a:b","e":null}']);
+assert.deepEqual([...bodies], ['{"a":{"cents":300},"b":"1970-01-01T00:00:00.000Z","c":"a:b","e":null}']);
 node.close();

@@ -132,7 +132,8 @@ def test_a_subscription_outlasts_a_gateway_without_a_route_and_ends_at_a_nodes_4
     with Scripted((404, "no such route"), (405, ""), (200, event)) as gateway:
         assert client.values([gateway.url], live) == [[1]]
         assert all(b"subscriptions" in body for _, body in gateway.requests)
-    with Scripted((404, {"reason": "no such route"}), (200, event)) as node:
+    # A slow attempt is hedged, and the answer to the hedge must not be the success.
+    with Scripted(*[(404, {"reason": "no such route"})] * 4, (200, event)) as node:
         [result] = client.results([node.url], live)
     assert (result["status"], result["message"]) == (404, "no such route")
 

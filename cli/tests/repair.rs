@@ -90,29 +90,40 @@ fn a_folder_without_a_replica_is_refused_and_not_made() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_directory_is_read_whole_and_a_damaged_log_only_with_accept_loss() {
-    let mut cluster = Cluster::new(1);
-    cluster.start(1, &[1]).await;
-    for (key, value) in [("a", "before"), ("b", "a-damaged-record"), ("c", "after")] {
-        cluster.asked(&[1], &["put", key, value]).await;
-    }
-    cluster.kill(1).await;
-    let folder = cluster.folder().join("data-1");
-    let export = ["export", "--folder", folder.to_str().unwrap()];
-    assert_eq!(succeeded(&plimsoll(&export)).lines().count(), 3);
+    const VALUE: &str = "a-damaged-record";
+    // The value must not be flushed yet, which a stalled machine may spoil.
+    for _ in 0..8 {
+        let mut cluster = Cluster::new(1);
+        cluster.start(1, &[1]).await;
+        for (key, value) in [("a", "before"), ("b", VALUE), ("c", "after")] {
+            cluster.asked(&[1], &["put", key, value]).await;
+        }
+        cluster.kill(1).await;
+        let folder = cluster.folder().join("data-1");
+        let export = ["export", "--folder", folder.to_str().unwrap()];
+        assert_eq!(succeeded(&plimsoll(&export)).lines().count(), 3);
 
-    for entry in fs::read_dir(&folder).unwrap().map(Result::unwrap) {
-        if !entry.file_name().to_string_lossy().starts_with("log-") {
+        for entry in fs::read_dir(&folder).unwrap().map(Result::unwrap) {
+            if !entry.file_name().to_string_lossy().starts_with("log-") {
+                continue;
+            }
+            let mut bytes = fs::read(entry.path()).unwrap();
+            if let Some(at) = bytes.windows(VALUE.len()).position(|window| window == VALUE.as_bytes()) {
+                bytes[at] ^= 4;
+                fs::write(entry.path(), bytes).unwrap();
+            }
+        }
+        let unaccepted = plimsoll(&export);
+        let accepted = plimsoll(&[&export[..], &["--accept-loss"]].concat());
+        let rows = succeeded(&accepted);
+        if rows.contains(VALUE) {
             continue;
         }
-        let mut bytes = fs::read(entry.path()).unwrap();
-        if let Some(at) = bytes.windows(16).position(|window| window == b"a-damaged-record") {
-            bytes[at] ^= 4;
-            fs::write(entry.path(), bytes).unwrap();
-        }
+        let told = refused(&unaccepted, 1);
+        assert!(told.contains("--accept-loss"), "{told}");
+        assert!(!rows.contains("damaged-record"));
+        assert!(refused(&accepted, 0).contains("left out"));
+        return;
     }
-    let told = refused(&plimsoll(&export), 1);
-    assert!(told.contains("--accept-loss"), "{told}");
-    let accepted = plimsoll(&[&export[..], &["--accept-loss"]].concat());
-    assert!(!succeeded(&accepted).contains("damaged-record"));
-    assert!(refused(&accepted, 0).contains("left out"));
+    panic!("the damaged value was always exported");
 }

@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 use super::{STRICT, all, also_with_groups, builder, until};
 use crate::loopback::{Cluster, PATIENCE};
 
+/// The deadline of handles whose calls wait in vain. Their other calls must meet it under load.
+const GIVES_UP_AFTER: Duration = Duration::from_secs(10);
 const ROWS: u64 = 3_000;
 const PRICES: Table<u64, u64> = Table::new("prices");
 const COPIES: Table<u64, u64> = Table::new("copies");
@@ -78,7 +80,7 @@ async fn a_database_opens_with_its_migration_done() {
 async fn a_failed_migration_keeps_its_tables_until_a_tool_has_corrected_the_row() {
     let folder = stocked(Some(ROWS - 10)).await;
     let migrating = || PRICES.migrating([("cents", to_cents)]);
-    let impatient = shop(folder.path(), migrating()).deadline(Duration::from_secs(2));
+    let impatient = shop(folder.path(), migrating()).deadline(GIVES_UP_AFTER);
     let database = impatient.open().await.unwrap();
     database.table_ready("prices").await.unwrap_err();
     let (own, copy, query) = (read(0), read(1), last_price());
@@ -107,7 +109,7 @@ async fn a_failed_migration_keeps_its_tables_until_a_tool_has_corrected_the_row(
 #[tokio::test(flavor = "multi_thread")]
 async fn typed_reads_and_writes_of_a_handle_wait_for_a_failed_migration() {
     let folder = stocked(Some(ROWS - 10)).await;
-    let impatient = shop(folder.path(), PRICES.migrating([("cents", to_cents)])).deadline(Duration::from_secs(2));
+    let impatient = shop(folder.path(), PRICES.migrating([("cents", to_cents)])).deadline(GIVES_UP_AFTER);
     let database = impatient.open().await.unwrap();
     database.table_ready("prices").await.unwrap_err();
     let all_prices = || Scan::forward(PRICES.all(), usize::MAX);

@@ -20,11 +20,14 @@ pub(crate) fn commit_ms(topology: &Topology, node: usize) -> f64 {
 /// The round trip from a front to the nearest majority of each group. No commit over all groups can
 /// be sooner.
 pub(crate) fn limit_ms(topology: &Topology, node: usize) -> f64 {
-    let of_group = |group| {
-        let members = topology.nodes_of(group);
-        seen_ms(topology, (&members, majority(members.len())), node, node)
-    };
+    let of_group = |group| group_limit_ms(topology, group, node);
     topology.groups().map(of_group).fold(0.0, f64::max)
+}
+
+/// The round trip from a front to the nearest majority of one group.
+pub(crate) fn group_limit_ms(topology: &Topology, group: GroupId, node: usize) -> f64 {
+    let members = topology.nodes_of(group);
+    seen_ms(topology, (&members, majority(members.len())), node, node)
 }
 
 /// How long until a front knows that its record is final in a group, when all fronts coordinate.

@@ -53,6 +53,7 @@ fn commits_over_one_group_and_two_are_near_their_bounds() {
     for span in &report.spans {
         // With leads, a commit may beat its bound, but not the round trip to the nearest majority.
         let limit_ms = report.limit_ms[&span.region];
+        assert_eq!(span.limit_ms, limit_ms, "all groups have replicas in the same regions");
         assert!((limit_ms..=1.1 * limit_ms).contains(&span.p50_ms), "{span:?}");
     }
     let spans = passed("groups-lan", "world.load_s=0.3 world.warm_up_s=0.1")

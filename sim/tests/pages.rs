@@ -49,6 +49,30 @@ fn the_diagram_has_the_way_of_the_slowest_transaction_through_its_node() {
 }
 
 #[test]
+fn a_run_opens_on_its_summary_and_timeline_and_is_compared_with_the_nearest_majority() {
+    let page = page(
+        "summary",
+        "run three-regions --set faults.crash=[{place=2,at_s=1.5}]",
+        0,
+    );
+    let parts = [
+        "<h2>Summary</h2>",
+        "<th>p50/limit</th>",
+        "<h2>Timeline</h2>",
+        "from 1.50 s on: ",
+        "<canvas",
+    ];
+    let offsets = parts.map(|part| page.find(part).expect(part));
+    assert!(offsets.is_sorted(), "{offsets:?}");
+    // Ireland's nearest majority is with Virginia. Without leads it would wait 102.2 ms, for Tokyo.
+    let ireland = page
+        .lines()
+        .find(|line| line.starts_with("<tr><td>eu-west-1<"))
+        .unwrap();
+    assert_eq!(ireland.split("</td><td>").nth(4), Some("70.5"), "{ireland}");
+}
+
+#[test]
 fn the_page_of_a_sweep_has_the_shrunk_failure_and_the_slowest_recovery() {
     let faults =
         "--set faults.planted=stale-strict-read --set faults.crash=[{place=1,at_s=0.8}] --set faults.hosts_live=true";

@@ -1,9 +1,16 @@
 //! Draws a chart with lines as SVG, by `plotters`.
 
+use std::ops::Range;
+
 use plotters::coord::ranged1d::{AsRangedCoord, Ranged, ValueFormatter};
 use plotters::prelude::*;
 
 const SIZE: (u32, u32) = (960, 260);
+
+/// Where the horizontal axis begins, and how long it is, in pixels. Strips that stand between the
+/// charts use the same axis.
+pub(super) const AXIS_LEFT: f64 = 66.0;
+pub(super) const AXIS_WIDTH: f64 = 874.0;
 
 /// Colours that colour-blind readers can tell apart.
 const COLORS: [RGBColor; 10] = [
@@ -52,7 +59,6 @@ pub(super) struct Chart<'a> {
     /// Where the right edge is; the left one is at 0.
     pub(super) until: f64,
     pub(super) lines: Vec<Line>,
-    /// The spans are numbered from 1.
     pub(super) spans: &'a [Span],
     /// Vertical lines.
     pub(super) marks: &'a [f64],
@@ -73,6 +79,15 @@ fn number(value: f64) -> String {
     ((value * 100.0).round() / 100.0).to_string()
 }
 
+/// The labels of a logarithmic axis: 1, 2 and 5 times the powers of ten, or over a wide range the
+/// powers alone. The labels that `plotters` would choose, such as 700, 800 and 900, overlap.
+fn logarithmic_ticks(range: &Range<f64>) -> Vec<f64> {
+    let is_wide = range.end / range.start > 1e3;
+    let factors: &[f64] = if is_wide { &[1.0] } else { &[1.0, 2.0, 5.0] };
+    let ticks = (-2..10).flat_map(|exponent| factors.iter().map(move |factor| factor * 10_f64.powi(exponent)));
+    ticks.filter(|tick| range.contains(tick)).collect()
+}
+
 impl Chart<'_> {
     /// Returns the chart as HTML, with its title and the names of its lines above it.
     pub(super) fn draw(&self) -> String {
@@ -84,7 +99,7 @@ impl Chart<'_> {
         });
         let (title, names) = (self.title, names.collect::<String>());
         format!(
-            "<figure>\n<figcaption>{title}{names}</figcaption>\n{}</figure>\n",
+            "<figure>\n<figcaption>{title}<br>{names}</figcaption>\n{}</figure>\n",
             self.picture()
         )
     }
@@ -96,7 +111,9 @@ impl Chart<'_> {
             Scale::Linear => self.draw_within(0.0..highest * 1.08),
             Scale::Logarithmic => {
                 let lowest = values().fold(highest, f64::min).max(0.01);
-                self.draw_within((lowest * 0.8..highest * 1.5).log_scale())
+                let range = lowest * 0.5..highest * 1.5;
+                let ticks = logarithmic_ticks(&range);
+                self.draw_within(range.log_scale().with_key_points(ticks))
             }
         };
         drawn.expect("a string takes everything that is drawn")
@@ -104,7 +121,7 @@ impl Chart<'_> {
 
     fn draw_within<Y>(&self, range: Y) -> Result<String, Box<dyn std::error::Error>>
     where
-        Y: AsRangedCoord<Value = f64> + Clone,
+        Y: AsRangedCoord<Value = f64>,
         Y::CoordDescType: Ranged<ValueType = f64> + ValueFormatter<f64>,
     {
         let mut text = String::new();
@@ -113,24 +130,16 @@ impl Chart<'_> {
             let font = ("sans-serif", 13);
             let mut chart = ChartBuilder::on(&area)
                 .margin(6)
+                .margin_right(20)
                 .x_label_area_size(38)
                 .y_label_area_size(60)
                 .build_cartesian_2d(0.0..self.until, range)?;
             let within = chart.as_coord_spec().y_spec().range();
-            for (number, span) in (1..).zip(self.spans) {
-                let shade = Rectangle::new(
-                    [(span.from, within.start), (span.until, within.end)],
-                    RED.mix(0.05).filled(),
-                );
-                chart.draw_series([shade])?;
-                // Labels of neighbouring spans are at different heights.
-                let drop = 4 + 12 * (number % 4);
-                let label = Text::new(
-                    number.to_string(),
-                    (2, drop),
-                    ("sans-serif", 11).into_font().color(&RED.mix(0.8)),
-                );
-                chart.draw_series([EmptyElement::at((span.from, within.end)) + label])?;
+            // Shades add up where spans overlap, and many of them must not hide the lines.
+            let opacity = (0.25 / self.spans.len().max(1) as f64).min(0.05);
+            for span in self.spans {
+                let corners = [(span.from, within.start), (span.until, within.end)];
+                chart.draw_series([Rectangle::new(corners, RED.mix(opacity).filled())])?;
             }
             for mark in self.marks {
                 let line = PathElement::new([(*mark, within.start), (*mark, within.end)], BLACK.mix(0.35));

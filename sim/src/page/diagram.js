@@ -7,17 +7,18 @@ const canvas = byId("diagram");
 const pen = canvas.getContext("2d");
 
 const [LEFT, TOP, ROW, ROWS_MAX, LANE] = [124, 58, 8, 4, 52];
+const FONT = "12px system-ui, sans-serif";
 const CARGO = [
-  ["promises and rows", "#8795a1"],
+  ["promises and gossip rows", "#8795a1"],
   ["transactions", "#0072b2"],
   ["catching up", "#b8a000"],
   ["decree", "#d98cc0"],
-  ["vote on an epoch's end", "#7b2fb0"],
+  ["epoch change", "#7b2fb0"],
 ];
 const PHASES = {
   ok: ["ok", "#b5c4d0"],
   fail: ["failed", "#cfcfcf"],
-  info: ["end unknown", "#f0cf8a"],
+  info: ["outcome unknown", "#f0cf8a"],
   invoke: ["never ended", "#f0cf8a"],
 };
 const STATIONS = [["durable", "■", -8], ["ordered", "▲", 9], ["evaluated", "●", -8]];
@@ -78,9 +79,21 @@ function line([x1, y1, x2, y2], color, width = 1, dashes = []) {
   pen.stroke();
 }
 
+function widthOf(words) {
+  pen.font = FONT;
+  return pen.measureText(words).width;
+}
+
 function text(words, x, y, color = INK, textAlign = "left") {
-  Object.assign(pen, { fillStyle: color, textAlign, textBaseline: "middle", font: "12px system-ui, sans-serif" });
+  Object.assign(pen, { fillStyle: color, textAlign, textBaseline: "middle", font: FONT });
   pen.fillText(words, x, y);
+}
+
+// Text on a ground of its own, so that no line runs through it.
+function label(words, x, y, color, ground = "#fff") {
+  pen.fillStyle = ground;
+  pen.fillRect(x - 2, y - 7, widthOf(words) + 4, 13);
+  text(words, x, y, color);
 }
 
 function bar(from, until, y, thickness, color) {
@@ -111,7 +124,9 @@ function drawAxis() {
   const digits = Math.max(0, 6 - Math.floor(Math.log10(step)));
   for (let at = Math.ceil(view.start / step) * step; at < view.end; at += step) {
     line([xOf(at), 4, xOf(at), height], "#00000012");
-    text(`${(at / 1e6).toFixed(digits)} s`, xOf(at) + 3, 11, "#555");
+    const words = `${(at / 1e6).toFixed(digits)} s`;
+    const room = Math.min(xOf(at + step), canvas.clientWidth) - xOf(at);
+    if (widthOf(words) + 6 < room) text(words, xOf(at) + 3, 11, "#555");
   }
 }
 
@@ -120,15 +135,19 @@ function drawMoments() {
     ...data.epochs.map((at, before) => [at, `epoch ${before + 2}`, CARGO[4][1]]),
     ...data.faults.map((fault) => [fault.from_s * 1e6, fault.what, ALARM]),
   ];
+  const visible = moments.filter(([at]) => at >= view.start && at <= view.end).sort((a, b) => a[0] - b[0]);
   const taken = [0, 0];
-  for (const [at, what, color] of moments.filter(([at]) => at >= view.start).sort((a, b) => a[0] - b[0])) {
-    const row = taken.findIndex((right) => right < xOf(at));
+  const labels = [];
+  for (const [at, what, color] of visible) {
+    const x = Math.min(xOf(at) + 4, canvas.clientWidth - widthOf(what) - 4);
+    const row = taken.findIndex((right) => right < x);
     line([xOf(at), row < 0 ? TOP : 26 + row * 15, xOf(at), height], color, 1, [4, 3]);
     if (row < 0) continue;
-    text(what, xOf(at) + 4, 32 + row * 15, color);
-    taken[row] = xOf(at) + pen.measureText(what).width + 8;
+    labels.push([what, x, 32 + row * 15, color]);
+    taken[row] = x + widthOf(what) + 8;
   }
   if (data.moment !== null) line([xOf(data.moment), 20, xOf(data.moment), height], ALARM, 2);
+  labels.forEach((one) => label(...one));
 }
 
 // The more frames of a kind there are, the fainter each is.
@@ -147,7 +166,8 @@ function drawNodes() {
     line([LEFT, y, xOf(view.end), y], INK, 1.5);
     for (const [from, until, what] of absences.filter(([, until]) => until > view.start)) {
       bar(from, until, y, 14, what === "down" ? "#f3c4c4" : "#fbe3a8");
-      text(what, Math.max(xOf(from), LEFT) + 5, y);
+      const x = Math.max(xOf(from), LEFT) + 5;
+      if (x + widthOf(what) < xOf(until)) text(what, x, y);
     }
   }
 }
@@ -156,10 +176,20 @@ function drawOperations() {
   for (const one of data.operations.filter((one) => one.y && endOf(one) >= view.start)) {
     const color = one === chosen ? CHOSEN : one.mark === null ? PHASES[one.phase][1] : INK;
     bar(one.from, endOf(one), one.y, one.mark === null ? ROW - 2 : 13, color);
-    if (one.mark === null) continue;
-    const [x, label] = [Math.max(xOf(one.from), LEFT), `T${one.mark} ${one.name}`];
-    const fits = xOf(endOf(one)) - x > pen.measureText(label).width + 10;
-    text(label, fits ? x + 4 : xOf(endOf(one)) + 7, one.y + 1, fits ? "#fff" : color);
+  }
+}
+
+// Names each marked operation inside its bar, or else on the side that has room.
+function drawMarks() {
+  for (const one of marked.filter((one) => endOf(one) >= view.start && one.from <= view.end)) {
+    const words = `T${one.mark} ${one.name}`;
+    const color = one === chosen ? CHOSEN : INK;
+    const left = Math.max(xOf(one.from), LEFT);
+    const right = Math.min(xOf(endOf(one)), canvas.clientWidth);
+    const needed = widthOf(words) + 10;
+    if (right - left > needed) label(words, left + 4, one.y + 0.5, "#fff", color);
+    else if (right + needed < canvas.clientWidth) label(words, right + 7, one.y + 0.5, color);
+    else label(words, left - needed + 3, one.y + 0.5, color);
   }
 }
 
@@ -206,6 +236,7 @@ function draw() {
   drawOperations();
   marked.filter((one) => one !== chosen).forEach((one) => drawCalls(one, INK));
   if (chosen) drawChosen();
+  drawMarks();
 }
 
 function describe(one) {

@@ -1,7 +1,10 @@
 //! The faults of a scenario, in words and in the order of time.
 
+use std::fmt::Write;
+
 use serde::Serialize;
 
+use super::chart::{AXIS_LEFT, AXIS_WIDTH};
 use crate::scenario::{DiskFault, Scenario, SlowPart};
 
 /// One fault.
@@ -20,10 +23,53 @@ impl Fault {
         self.until_s
             .is_some_and(|until_s| until_s - self.from_s <= MOMENT_S * 1.001)
     }
+
+    /// When it happened and what it was, as HTML.
+    pub(super) fn label(&self) -> String {
+        let when = match self.until_s {
+            _ if self.is_moment() => format!("at {:.2} s", self.from_s),
+            Some(until_s) => format!("{:.2} to {until_s:.2} s", self.from_s),
+            None => format!("from {:.2} s on", self.from_s),
+        };
+        format!("{when}: {}", super::escaped(&self.what))
+    }
 }
 
 /// The width with which a fault without length is shown, in seconds.
 const MOMENT_S: f64 = 0.05;
+
+/// Draws the faults as bars along the time axis of the charts. Each has its own row, so that no
+/// labels overlap.
+pub(super) fn write_timeline(page: &mut String, faults: &[Fault], end_s: f64) {
+    const ROW_HEIGHT: usize = 17;
+    if faults.is_empty() {
+        return;
+    }
+    let height = faults.len() * ROW_HEIGHT;
+    let _ = writeln!(
+        page,
+        "<figure>\n<figcaption>Faults</figcaption>\n<svg class=\"faults\" viewBox=\"0 0 960 {height}\">"
+    );
+    let x_of = |at_s: f64| AXIS_LEFT + at_s / end_s * AXIS_WIDTH;
+    for (row, fault) in faults.iter().enumerate() {
+        let top = row * ROW_HEIGHT;
+        let left = x_of(fault.from_s);
+        let width = (x_of(fault.until_s.unwrap_or(end_s)) - left).max(3.0);
+        // The label runs towards the farther edge, where it has room.
+        let (anchor, label_x) = match fault.from_s < end_s / 2.0 {
+            true => ("start", left + 5.0),
+            false => ("end", left - 5.0),
+        };
+        let _ = writeln!(
+            page,
+            "<rect x=\"{left:.1}\" y=\"{top}\" width=\"{width:.1}\" height=\"15\"/>\
+             <text x=\"{label_x:.1}\" y=\"{}\" text-anchor=\"{anchor}\">{}</text>",
+            top + 11,
+            fault.label()
+        );
+    }
+    page.push_str("</svg>\n</figure>\n");
+}
 
 /// Returns the faults of a scenario. `end_s` is the length of the run: later faults did not happen.
 pub(crate) fn faults_of(scenario: &Scenario, end_s: f64) -> Vec<Fault> {

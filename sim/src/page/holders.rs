@@ -5,13 +5,9 @@
 
 use std::fmt::Write;
 
-use super::chart::{Line, css_color};
+use super::chart::{AXIS_LEFT, AXIS_WIDTH, Line, css_color};
 use crate::recording::Recording;
 use crate::world::Glance;
-
-/// Where the charts above have their axis of time, in pixels.
-const LEFT: f64 = 66.0;
-const WIDTH: f64 = 888.0;
 
 /// The height of a node's strip, in pixels.
 const STRIP: usize = 18;
@@ -60,7 +56,7 @@ pub(super) fn write(page: &mut String, recording: &Recording, end_s: f64) {
     };
     let waits: Vec<_> = (0..topology.node_count()).map(waits_of).collect();
     let all = || waits.iter().flatten().flatten();
-    page.push_str("<figure>\n<figcaption>Which coordinator holds the watermark back");
+    page.push_str("<figure>\n<figcaption>Which coordinator holds the watermark back<br>");
     for node in 0..waits.len() {
         let share = all().filter(|holder| **holder == node).count() as f64 / all().count().max(1) as f64;
         let (color, name) = (css_color(node), topology.id_of(node));
@@ -86,7 +82,9 @@ pub(super) fn write(page: &mut String, recording: &Recording, end_s: f64) {
         for same in waits.chunk_by(PartialEq::eq) {
             let share = same.len() as f64 / waits.len() as f64;
             if let Some(holder) = same[0] {
-                let (x, width, color) = (LEFT + from * WIDTH, share * WIDTH, css_color(holder));
+                let x = AXIS_LEFT + from * AXIS_WIDTH;
+                let width = share * AXIS_WIDTH;
+                let color = css_color(holder);
                 let _ = write!(
                     page,
                     "<rect x=\"{x:.1}\" y=\"{top}\" width=\"{width:.1}\" height=\"15\" fill=\"{color}\"><title>{} from {:.2} s on</title></rect>",

@@ -1,7 +1,7 @@
 //! Reports as pages: one HTML file with its charts inside, which needs no network. Only the
 //! space-time diagram needs a script, and that is inside too.
 //!
-//! [`of_run`] shows one run over its time, with its faults. [`of_sweep`] shows the results of many
+//! [`of_run`] shows the summary and timeline of one run. [`of_sweep`] shows the results of many
 //! seeds, and [`of_study`] compares settings. Nothing is measured here.
 
 mod chart;
@@ -26,7 +26,7 @@ pub(crate) use story::{Heading, Step, Story, Touched, of_story};
 pub use sweep::of_sweep;
 
 use crate::recording::Recording;
-use crate::report::{Judgement, Report};
+use crate::report::{Judgement, REGIONS_NOTE, Report};
 use crate::run::Finished;
 use crate::scenario::Scenario;
 use crate::study::Study;
@@ -40,35 +40,10 @@ pub fn of_run(finished: &Finished, scenario: &Scenario, recording: &Recording, r
     let title = format!("{}, seed {}", report.scenario, report.seed);
     let mut page = begin(&title, report.judgement());
     let faults = faults_of(scenario, finished.virtual_us as f64 / 1e6);
-    regions(&mut page, report);
+    summary(&mut page, report);
+    timeline(&mut page, finished, scenario, recording, &faults);
     diagram::write(&mut page, finished, recording, &faults);
-    charts(&mut page, finished, scenario, recording, &faults);
-    if !faults.is_empty() {
-        page.push_str("<h2>What went wrong</h2>\n<p>The numbers are those over the pictures; grey lines there are new epochs.</p>\n<table>\n");
-        row(&mut page, "th", ["", "from, s", "until, s", "what"]);
-        for (number, fault) in (1..).zip(&faults) {
-            let until = fault
-                .until_s
-                .map_or_else(|| "the end".to_owned(), |until| format!("{until:.2}"));
-            row(
-                &mut page,
-                "td",
-                [
-                    number.to_string(),
-                    format!("{:.2}", fault.from_s),
-                    until,
-                    fault.what.clone(),
-                ],
-            );
-        }
-        page.push_str("</table>\n");
-    }
     checks(&mut page, report);
-    page.push_str("<h2>The run as a whole</h2>\n<table>\n");
-    for (label, value) in report.lines() {
-        row(&mut page, "td", [label, &value]);
-    }
-    page.push_str("</table>\n");
     end(page, replay)
 }
 
@@ -82,6 +57,16 @@ pub fn of_study(study: &Study, replay: &str) -> String {
     for doubt in study.doubts() {
         let _ = writeln!(page, "<p>{}</p>", escaped(&doubt));
     }
+    page.push_str("<h2>Summary</h2>\n<table class=\"numbers\">\n");
+    row(&mut page, "th", study.heads());
+    for cells in study.cells() {
+        row(&mut page, "td", cells);
+    }
+    let _ = writeln!(
+        page,
+        "</table>\n<p class=\"note\">Means of {} seeds, with 95 % confidence intervals.</p>",
+        study.seeds
+    );
     if let Some(curves) = Curves::of(study) {
         let chart = |title, unit, lines| Chart {
             title,
@@ -100,16 +85,6 @@ pub fn of_study(study: &Study, replay: &str) -> String {
         let longest = curves.lines(|row| Some(row.commit_p99_ms?.mean));
         page.push_str(&chart("p99 commit latency", "ms", longest).draw());
     }
-    page.push_str("<h2>All combinations</h2>\n<table class=\"numbers\">\n");
-    row(&mut page, "th", study.heads());
-    for cells in study.cells() {
-        row(&mut page, "td", cells);
-    }
-    let _ = writeln!(
-        page,
-        "</table>\n<p>Means of {} seeds; ± is a confidence of 95 %.</p>",
-        study.seeds
-    );
     if !study.changes.is_empty() {
         page.push_str("<h2>Against the earlier study</h2>\n<table class=\"numbers\">\n");
         for (number, cells) in study.change_lines().iter().enumerate() {
@@ -142,42 +117,19 @@ fn end(mut page: String, replay: &str) -> String {
     page
 }
 
-fn regions(page: &mut String, report: &Report) {
-    let ms = |value: Option<f64>| value.map_or_else(|| "–".to_owned(), |ms| format!("{ms:.1}"));
-    page.push_str("<table class=\"numbers\">\n");
-    let head = [
-        "region",
-        "commits/s",
-        "commit p50, ms",
-        "p99",
-        "longest",
-        "least possible",
-        "strict read p50",
-        "p99",
-        "snapshot read p50",
-        "p99",
-    ];
-    row(page, "th", head);
-    for (name, region) in &report.regions {
-        let (commit, strict, snapshot) = (&region.commit_ms, &region.strict_read_ms, &region.snapshot_read_ms);
-        let cells = [
-            name.clone(),
-            format!("{:.1}", region.throughput),
-            ms(commit.p50),
-            ms(commit.p99),
-            ms(commit.max),
-            format!("{:.1}", region.bound_ms),
-            ms(strict.p50),
-            ms(strict.p99),
-            ms(snapshot.p50),
-            ms(snapshot.p99),
-        ];
-        row(page, "td", cells);
+fn summary(page: &mut String, report: &Report) {
+    page.push_str("<h2>Summary</h2>\n<table class=\"numbers\">\n");
+    for (number, cells) in report.region_rows().iter().enumerate() {
+        row(page, if number == 0 { "th" } else { "td" }, cells);
+    }
+    let _ = writeln!(page, "</table>\n<p class=\"note\">({REGIONS_NOTE})</p>\n<table>");
+    for (label, value) in report.lines() {
+        row(page, "td", [label, &value]);
     }
     page.push_str("</table>\n");
 }
 
-fn charts(page: &mut String, finished: &Finished, scenario: &Scenario, recording: &Recording, faults: &[Fault]) {
+fn timeline(page: &mut String, finished: &Finished, scenario: &Scenario, recording: &Recording, faults: &[Fault]) {
     let end_s = finished.virtual_us as f64 / 1e6;
     let names: Vec<&str> = finished.report.regions.iter().map(|(name, _)| name.as_str()).collect();
     let series = Series::of(&finished.history, names.len(), end_s);
@@ -209,11 +161,12 @@ fn charts(page: &mut String, finished: &Finished, scenario: &Scenario, recording
         });
         line.collect()
     };
-    let load = format!(
-        "Clients send for {} s, of which the first {} are not in the table above.",
+    let _ = writeln!(
+        page,
+        "<h2>Timeline</h2>\n<p class=\"note\">Clients send for {} s, of which the summary leaves out {} s of \
+         warm-up. Faults are shaded, and grey lines are epoch changes.</p>",
         scenario.world.load_s, scenario.world.warm_up_s
     );
-    let _ = writeln!(page, "<h2>Over the time of the run</h2>\n<p>{load}</p>");
     page.push_str(
         &over_time(
             "Commits per second",
@@ -223,6 +176,7 @@ fn charts(page: &mut String, finished: &Finished, scenario: &Scenario, recording
         )
         .draw(),
     );
+    faults::write_timeline(page, faults, end_s);
     let mut latencies = by_region(&series.longest, true);
     latencies.extend(by_region(&series.median, false));
     page.push_str(
@@ -250,21 +204,17 @@ fn charts(page: &mut String, finished: &Finished, scenario: &Scenario, recording
 
 fn distributions(page: &mut String, finished: &Finished, lines: Vec<Line>) {
     let longest = lines.iter().filter_map(|line| line.points.last()).map(|(ms, _)| *ms);
-    let bounds: Vec<f64> = finished
-        .report
-        .regions
-        .iter()
-        .map(|(_, region)| region.bound_ms)
-        .collect();
+    let limits: Vec<f64> = finished.report.limit_ms.values().copied().collect();
+    let farthest_ms = longest.chain(limits.iter().copied()).fold(1.0, f64::max);
     let chart = Chart {
-        title: "Cumulative distribution of commit latency; grey lines: the lower bound from network delays",
+        title: "Cumulative distribution of commit latency; grey lines are the round trips to the nearest majority",
         x: "ms",
         y: "%",
         scale: Scale::Linear,
-        until: longest.fold(1.0, f64::max),
+        until: farthest_ms * 1.02,
         lines,
         spans: &[],
-        marks: &bounds,
+        marks: &limits,
     };
     page.push_str(&chart.draw());
 }
@@ -347,7 +297,7 @@ mod tests {
             &["world.load_s=2", "world.warm_up_s=0", "faults.crash=[{place=1,at_s=1}]"],
             1,
         );
-        assert_eq!(page.matches("<svg").count(), 6);
+        assert_eq!(page.matches("<svg").count(), 7);
         assert!(!page.contains("NaN") && !page.contains("src="));
         assert!(page.contains("&lt;it&gt;, seed 1") && page.contains("again &amp; again"));
         assert!(

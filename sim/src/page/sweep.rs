@@ -17,8 +17,9 @@ use crate::sweep::{Failure, SlowRecovery, Summary};
 pub fn of_sweep(summary: &Summary, scenario: &Scenario, shrunk: &BTreeMap<u64, Shrunk>, replay: &str) -> String {
     let title = format!("{}, {} seeds", summary.scenario, summary.seeds);
     let mut page = begin(&title, summary.judgement());
-    seeds(&mut page, summary);
+    page.push_str("<h2>Summary</h2>\n");
     totals(&mut page, summary);
+    seeds(&mut page, summary);
     if !summary.failures.is_empty() {
         page.push_str("<h2>Failures</h2>\n");
     }
@@ -40,12 +41,12 @@ pub fn of_sweep(summary: &Summary, scenario: &Scenario, shrunk: &BTreeMap<u64, S
     recoveries(&mut page, &summary.slowest_recoveries, scenario);
     let never = summary.never_happened.iter().map(|kind| ((*kind).to_owned(), 0));
     let faults = summary.faults.iter().map(|(kind, times)| (kind.clone(), *times));
-    counts(&mut page, "Faults that happened", never.chain(faults));
+    counts(&mut page, "Faults", never.chain(faults));
     let rare = summary
         .rare_states
         .iter()
         .map(|(state, times)| ((*state).to_owned(), *times));
-    counts(&mut page, "Rare states that were reached", rare);
+    counts(&mut page, "Rare states", rare);
     end(page, replay)
 }
 
@@ -61,15 +62,12 @@ fn totals(page: &mut String, summary: &Summary) {
             ),
         ),
         ("virtual time", format!("{:.2} hours", summary.virtual_hours)),
-        ("transactions", format!("{} took effect", HumanCount(summary.committed))),
-        (
-            "epochs",
-            format!("{} begun after the first", HumanCount(summary.epoch_changes)),
-        ),
+        ("transactions", format!("{} committed", HumanCount(summary.committed))),
+        ("epoch changes", HumanCount(summary.epoch_changes).to_string()),
         (
             "recovery",
             format!(
-                "p50 {:.0} ms, p99 {:.0} ms, longest {:.0} ms: from the death of a coordinator to the first answer of the next epoch",
+                "p50 {:.0} ms, p99 {:.0} ms, max {:.0} ms, from a coordinator's crash to the next epoch's first answer",
                 recovery.p50, recovery.p99, recovery.max
             ),
         ),
@@ -141,12 +139,7 @@ fn recoveries(page: &mut String, slowest: &[SlowRecovery], scenario: &Scenario) 
 fn list(page: &mut String, faults: &[Fault]) {
     page.push_str("<ul>\n");
     for fault in faults {
-        let when = match fault.until_s {
-            _ if fault.is_moment() => format!("at {:.2} s", fault.from_s),
-            Some(until_s) => format!("{:.2} to {until_s:.2} s", fault.from_s),
-            None => format!("from {:.2} s on", fault.from_s),
-        };
-        let _ = writeln!(page, "<li>{when}: {}</li>", escaped(&fault.what));
+        let _ = writeln!(page, "<li>{}</li>", fault.label());
     }
     page.push_str("</ul>\n");
 }

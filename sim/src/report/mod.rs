@@ -13,6 +13,7 @@ use plimsoll_workload::check::{Verdict, Violation};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 
+pub(crate) use self::table::REGIONS_NOTE;
 use crate::client::{Latencies, Recorder};
 
 /// The result of a run. Serialized, it is the JSON report.
@@ -129,6 +130,9 @@ pub struct Span {
     pub p50_ms: f64,
     /// At most this for 99 of 100.
     pub p99_ms: f64,
+    /// The median of their limits. Each is the longest round trip to the nearest majority of a
+    /// participant.
+    pub limit_ms: f64,
     /// The median of their bounds. Each is over the participants and the root group.
     pub bound_ms: f64,
 }

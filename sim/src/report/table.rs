@@ -9,14 +9,18 @@ const COLUMNS: [&str; 10] = [
     "commits/s",
     "commit p50",
     "p99",
-    "bound",
-    "p50/bound",
-    "p99/bound",
+    "limit",
+    "p50/limit",
+    "p99/limit",
     "strict p50",
     "p99",
     "snapshot p50",
     "p99",
 ];
+
+/// What the columns of the regions mean.
+pub(crate) const REGIONS_NOTE: &str =
+    "latencies in ms, from the intended start; limit: the round trip to the nearest majority";
 
 impl Report {
     /// The report as lines of text: latencies in milliseconds by region, then the run as a whole.
@@ -27,9 +31,8 @@ impl Report {
             .iter()
             .map(|(name, _)| name.chars().count())
             .fold("region".len(), usize::max);
-        let rows = self.regions.iter().map(|(name, region)| (name.as_str(), cells(region)));
-        let head = ("region", COLUMNS.map(str::to_owned));
-        for (name, cells) in std::iter::once(head).chain(rows) {
+        for row in self.region_rows() {
+            let (name, cells) = row.split_first().expect("a row begins with its region");
             let _ = write!(text, "{name:name_width$}");
             for (cell, column) in cells.iter().zip(COLUMNS) {
                 let width = column.len().max("12345.6".len());
@@ -37,9 +40,7 @@ impl Report {
             }
             text.push('\n');
         }
-        text.push_str(
-            "(latencies in ms, from the intended start; bound: what the delays between the nodes would cost without leads)\n\n",
-        );
+        let _ = writeln!(text, "({REGIONS_NOTE})\n");
         text.push_str(&spans(&self.spans, name_width));
         for (label, value) in self.lines() {
             for (place, line) in wrapped(&value).into_iter().enumerate() {
@@ -47,11 +48,34 @@ impl Report {
                 let _ = writeln!(text, "{label:14} {line}");
             }
         }
-        if self.limit_ms.len() > 1 {
-            let each = Vec::from_iter(self.limit_ms.iter().map(|(region, ms)| format!("{region} {ms:.1}")));
-            let _ = writeln!(text, "round trip to the nearest majority, ms: {}", each.join(", "));
-        }
         text
+    }
+
+    /// The heads of the columns, and then a row for each region.
+    pub(crate) fn region_rows(&self) -> Vec<Vec<String>> {
+        let heads = std::iter::once("region").chain(COLUMNS);
+        let mut rows = vec![heads.map(str::to_owned).collect()];
+        for (name, region) in &self.regions {
+            let mut row = vec![name.clone()];
+            row.extend(cells(region, self.limit_ms[name]));
+            rows.push(row);
+        }
+        rows
+    }
+
+    /// The names of the checks, in a line for each verdict that occurred.
+    fn verdict_lines(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let lines = [Judgement::Fail, Judgement::Unknown, Judgement::Pass].map(|judgement| {
+            let of_it = self.checks.iter().filter(|(_, other)| **other == judgement);
+            let names: Vec<&str> = of_it.map(|(check, _)| check.as_str()).collect();
+            let label = match judgement {
+                Judgement::Pass => "checks passed",
+                Judgement::Fail => "FAILED",
+                Judgement::Unknown => "undecided",
+            };
+            (label, names.join(", "))
+        });
+        lines.into_iter().filter(|(_, names)| !names.is_empty())
     }
 
     /// The lines about the run as a whole.
@@ -71,16 +95,6 @@ impl Report {
         let _ = write!(ends, ", {} refused, {} unknown", asides.refused, transactions.unknown);
         let faults = self.faults.iter().map(|(kind, times)| format!("{kind} {times}"));
         let faults = faults.collect::<Vec<_>>().join(", ");
-        let checks = [Judgement::Fail, Judgement::Unknown, Judgement::Pass].map(|judgement| {
-            let of_it = self.checks.iter().filter(|(_, other)| **other == judgement);
-            let names: Vec<&str> = of_it.map(|(check, _)| check.as_str()).collect();
-            let label = match judgement {
-                Judgement::Pass => "checks passed",
-                Judgement::Fail => "FAILED",
-                Judgement::Unknown => "undecided",
-            };
-            (label, names.join(", "))
-        });
         let mut lines = vec![
             (
                 "throughput",
@@ -125,7 +139,7 @@ impl Report {
         if asides.stages.1 <= 1 {
             lines.retain(|(label, _)| *label != "stages");
         }
-        lines.extend(checks.into_iter().filter(|(_, names)| !names.is_empty()));
+        lines.extend(self.verdict_lines());
         lines
     }
 }
@@ -136,7 +150,7 @@ fn spans(spans: &[Span], width: usize) -> String {
         return String::new();
     }
     let mut text = format!(
-        "{:width$}  groups  commits      p50      p99    bound  p50/bound\n",
+        "{:width$}  groups  commits      p50      p99    limit  p50/limit\n",
         "region"
     );
     for Span {
@@ -145,13 +159,14 @@ fn spans(spans: &[Span], width: usize) -> String {
         committed,
         p50_ms,
         p99_ms,
-        bound_ms,
+        limit_ms,
+        ..
     } in spans
     {
-        let ratio = p50_ms / bound_ms;
+        let ratio = ratio(Some(*p50_ms), *limit_ms);
         let _ = writeln!(
             text,
-            "{region:width$}  {groups:6}  {committed:7}  {p50_ms:7.2}  {p99_ms:7.2}  {bound_ms:7.2}  {ratio:9.2}"
+            "{region:width$}  {groups:6}  {committed:7}  {p50_ms:7.2}  {p99_ms:7.2}  {limit_ms:7.2}  {ratio:>9}"
         );
     }
     text + "\n"
@@ -190,20 +205,24 @@ fn wrapped(value: &str) -> Vec<String> {
     lines
 }
 
-fn cells(region: &RegionReport) -> [String; 10] {
-    let ms = |value: Option<f64>| value.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.1}"));
-    let ratio = |value: Option<f64>| match value {
-        Some(value) if region.bound_ms > 0.0 => format!("{:.2}", value / region.bound_ms),
+/// A latency as a multiple of its limit. A single node has a limit of zero, and so no ratio.
+fn ratio(latency_ms: Option<f64>, limit_ms: f64) -> String {
+    match latency_ms {
+        Some(latency_ms) if limit_ms > 0.0 => format!("{:.2}", latency_ms / limit_ms),
         _ => "-".to_owned(),
-    };
+    }
+}
+
+fn cells(region: &RegionReport, limit_ms: f64) -> [String; 10] {
+    let ms = |value: Option<f64>| value.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.1}"));
     let (commit, strict, snapshot) = (&region.commit_ms, &region.strict_read_ms, &region.snapshot_read_ms);
     [
         format!("{:.1}", region.throughput),
         ms(commit.p50),
         ms(commit.p99),
-        ms(Some(region.bound_ms)),
-        ratio(commit.p50),
-        ratio(commit.p99),
+        ms(Some(limit_ms)),
+        ratio(commit.p50, limit_ms),
+        ratio(commit.p99, limit_ms),
         ms(strict.p50),
         ms(strict.p99),
         ms(snapshot.p50),

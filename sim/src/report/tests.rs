@@ -52,14 +52,14 @@ fn report(verdicts: &BTreeMap<&'static str, Verdict>) -> Report {
         virtual_us: 1_500_000,
         wall_seconds: 0.25,
         events: 1_000,
-        limit_ms: BTreeMap::new(),
+        limit_ms: BTreeMap::from([("west".to_owned(), 8.0), ("east".to_owned(), 0.0)]),
         spans: Vec::new(),
         busiest: vec![Busy {
             part: "disk",
             node: "n2".to_owned(),
             share: 0.96,
         }],
-        regions: vec![("west".to_owned(), 8.0), ("east".to_owned(), 0.0)],
+        regions: vec![("west".to_owned(), 12.0), ("east".to_owned(), 0.0)],
         faults: BTreeMap::from([("lost".to_owned(), 3)]),
     };
     Report::new(facts, &recorder(), verdicts)
@@ -144,7 +144,7 @@ fn a_failure_outweighs_what_is_unknown_and_that_outweighs_passes() {
 }
 
 #[test]
-fn the_table_shows_latency_beside_the_bound_and_what_became_of_everything() {
+fn the_table_shows_latency_beside_the_limit_and_what_became_of_everything() {
     let report = report(&BTreeMap::from([("transfer", Verdict::Pass), ("witness", unknown())]));
     let table = report.table();
     let line = |name: &str| table.lines().find(|line| line.starts_with(name)).unwrap().to_owned();

@@ -18,6 +18,9 @@ pub struct History {
     pub issued: BTreeMap<Place, TransactionId>,
     /// The highest bound that each node has said it would issue nothing at or below.
     pub promised: BTreeMap<NodeId, Hlc>,
+    /// The last epoch in which each node has ended its stream. Unlike a promise, that does not bind
+    /// the node in later epochs.
+    pub resigned: BTreeMap<NodeId, Epoch>,
     /// How far a node (first) has ever said that it durably holds the stream of a coordinator
     /// (last).
     pub claimed: BTreeMap<(NodeId, Epoch, NodeId), Hlc>,
@@ -111,7 +114,8 @@ impl History {
         }
     }
 
-    fn on_record(&mut self, place: Place, id: TransactionId, broken: &mut Broken) {
+    /// Somebody writes the record at `place`.
+    pub fn on_record(&mut self, place: Place, id: TransactionId, broken: &mut Broken) {
         match self.issued.get(&place) {
             Some(known) if *known != id => broken.add(Invariant::Prefix),
             Some(_) => {}
@@ -119,7 +123,8 @@ impl History {
                 // Nobody has it but who issues it.
                 let promised = self.promised.get(&place.1);
                 let watermark = self.watermarks.get(&place.0);
-                if promised.into_iter().chain(watermark).any(|bound| place.2 <= *bound) {
+                let has_resigned = self.resigned.get(&place.1).is_some_and(|epoch| place.0 <= *epoch);
+                if has_resigned || promised.into_iter().chain(watermark).any(|bound| place.2 <= *bound) {
                     broken.add(Invariant::Promise);
                 }
                 if self.issued.values().any(|issued| *issued == id) {
@@ -133,7 +138,13 @@ impl History {
     /// `node` says something to another.
     pub fn on_said(&mut self, node: NodeId, message: &Message) {
         match message {
-            Message::Append(append) if append.coordinator == node => self.promise(node, append.upto),
+            Message::Append(append) if append.coordinator == node => {
+                if append.upto == Hlc::MAX {
+                    self.resign(node, append.epoch);
+                } else {
+                    self.promise(node, append.upto);
+                }
+            }
             Message::Row(row) if row.node == node => {
                 row.positions
                     .iter()
@@ -162,6 +173,12 @@ impl History {
     pub fn promise(&mut self, node: NodeId, bound: Hlc) {
         let promised = self.promised.entry(node).or_default();
         *promised = bound.max(*promised);
+    }
+
+    /// `node` promises to issue nothing more in `epoch`.
+    pub fn resign(&mut self, node: NodeId, epoch: Epoch) {
+        let resigned = self.resigned.entry(node).or_insert(epoch);
+        *resigned = epoch.max(*resigned);
     }
 
     fn claim(&mut self, what: (NodeId, Epoch, NodeId), position: Hlc) {

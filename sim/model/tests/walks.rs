@@ -1,6 +1,9 @@
 //! Walks with wider bounds than a search can have: all holds, and everything happens.
 
-use plimsoll_model::property::Milestone;
+use plimsoll_core::id::{Epoch, TransactionId};
+use plimsoll_core::time::Hlc;
+use plimsoll_model::history::History;
+use plimsoll_model::property::{Broken, Milestone};
 use plimsoll_model::settings::{Disk, Settings};
 use plimsoll_model::walk::walk;
 use plimsoll_protocol::Bug;
@@ -48,6 +51,39 @@ fn with_the_pre_vote_epochs_still_change_and_nothing_breaks() {
     for (milestone, count) in Milestone::ALL.iter().zip(walked.reached) {
         assert!(count > 0, "{} never happens", milestone.name());
     }
+}
+
+#[test]
+fn a_node_that_has_resigned_and_restarted_issues_in_the_next_epoch() {
+    for disk in [Disk::Slow, Disk::Instant] {
+        let settings = Settings {
+            resignations: 1,
+            disk,
+            ..wide()
+        };
+        let walked = walk(&settings, 0..250);
+        assert!(walked.failed.is_none(), "{walked}");
+    }
+}
+
+#[test]
+fn a_resignation_binds_in_its_epoch_and_the_promise_before_it_for_ever() {
+    let node = Settings::node_id(0);
+    let may_issue = |epoch, at| {
+        let mut history = History::default();
+        history.promise(node, Hlc::from_bits(5));
+        history.resign(node, Epoch::FIRST);
+        let mut broken = Broken::default();
+        history.on_record(
+            (epoch, node, Hlc::from_bits(at)),
+            TransactionId::from_u128(1),
+            &mut broken,
+        );
+        broken.is_empty()
+    };
+    assert!(!may_issue(Epoch::FIRST, 6));
+    assert!(!may_issue(Epoch::FIRST.next(), 5));
+    assert!(may_issue(Epoch::FIRST.next(), 6));
 }
 
 #[test]

@@ -8,7 +8,6 @@ use std::io::{self, BufWriter, Seek, Write};
 
 use plimsoll::Plimsoll;
 use plimsoll::key::Key;
-use plimsoll::query::{Query, ReadMode};
 use plimsoll_core::thunk::protected::is_protected;
 
 use super::batches::{Batch, Batches};
@@ -55,15 +54,8 @@ impl Comparison {
         // A new database has a catalog and jobs of its own as soon as its program runs.
         batch.retain(|(key, _)| !is_protected(key));
         self.has_protected |= batch.len() < count;
-        if batch.is_empty() {
-            return Ok(());
-        }
-        let keys = Query::keys(batch.iter().map(|(key, _)| key.clone()));
-        let found = database.read(ReadMode::Strict, keys).await;
-        let found = found.map_err(|error| error.to_string())?.answer.keys;
+        let found = indexed.read_and_check(database, &batch).await?;
         for ((key, value), stored) in batch.into_iter().zip(found) {
-            let stored = stored.map(|stored| stored.value);
-            indexed.check(&key, &value, stored.as_ref())?;
             let Some(stored) = stored else { continue };
             self.existing += 1;
             if stored != value {

@@ -63,24 +63,37 @@ impl IndexedTables {
     ) -> Result<Vec<(Key, Value)>, String> {
         let has_rows = |(key, _): &(Key, Value)| self.owner(key).is_some_and(|owner| owner.has_rows);
         let (to_compare, mut missing): (Vec<_>, Vec<_>) = rows.into_iter().partition(has_rows);
-        if to_compare.is_empty() {
-            return Ok(missing);
-        }
-        let keys = Query::keys(to_compare.iter().map(|(key, _)| key.clone()));
-        let found = database.read(ReadMode::Strict, keys).await;
-        let found = found.map_err(|error| error.to_string())?.answer.keys;
-        for ((key, value), stored) in to_compare.into_iter().zip(found) {
-            let stored = stored.map(|stored| stored.value);
-            self.check(&key, &value, stored.as_ref())?;
+        let found = self.read_and_check(database, &to_compare).await?;
+        for (row, stored) in to_compare.into_iter().zip(found) {
             if stored.is_none() {
-                missing.push((key, value));
+                missing.push(row);
             }
         }
         Ok(missing)
     }
 
+    /// The value that the database has under the key of each row. Fails if a row would change a
+    /// table that had rows of its own.
+    pub(super) async fn read_and_check(
+        &self,
+        database: &Plimsoll,
+        rows: &[(Key, Value)],
+    ) -> Result<Vec<Option<Value>>, String> {
+        if rows.is_empty() {
+            return Ok(Vec::new());
+        }
+        let keys = Query::keys(rows.iter().map(|(key, _)| key.clone()));
+        let found = database.read(ReadMode::Strict, keys).await;
+        let found = found.map_err(|error| error.to_string())?.answer.keys;
+        let found = Vec::from_iter(found.into_iter().map(|stored| Some(stored?.value)));
+        for ((key, value), stored) in rows.iter().zip(&found) {
+            self.check(key, value, stored.as_ref())?;
+        }
+        Ok(found)
+    }
+
     /// Fails if writing `value` over `stored` would change a table that had rows of its own.
-    pub(super) fn check(&self, key: &Key, value: &Value, stored: Option<&Value>) -> Result<(), String> {
+    fn check(&self, key: &Key, value: &Value, stored: Option<&Value>) -> Result<(), String> {
         let Some(Owner { table, has_rows: true }) = self.owner(key) else {
             return Ok(());
         };

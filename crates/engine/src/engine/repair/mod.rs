@@ -152,7 +152,7 @@ impl Repair {
             effects.extend(retries.then_some(Effect::Work(Work::Resume)));
         }
         let look_at = is_damaged.then_some(self.look_at);
-        self.wake_at = look_at.into_iter().chain(self.scrubbing.due_at).min();
+        self.wake_at = look_at.into_iter().chain(self.scrubbing.due_at()).min();
         failure
     }
 

@@ -13,10 +13,18 @@ const AGAIN_AFTER: Duration = Duration::from_secs(24 * 3_600);
 const PAUSE: Duration = Duration::from_millis(62);
 const URGENT_PAUSE: Duration = Duration::from_millis(1);
 
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Step {
+    /// The node has only just started.
+    #[default]
+    Unscheduled,
+    DueAt(Monotonic),
+    AtReader,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Scrubbing {
-    /// Never while the reader is at a step.
-    pub(super) due_at: Option<Monotonic>,
+    step: Step,
     is_begun: bool,
     pub(super) is_urgent: bool,
     pub(super) completed: u64,
@@ -27,23 +35,38 @@ impl Scrubbing {
     /// Begins anew, because the operator asks about the files as they are now.
     pub(super) fn urge(&mut self, now: Monotonic) {
         (self.is_begun, self.is_urgent) = (false, true);
-        self.due_at = self.due_at.filter(|at| *at == Monotonic::NEVER).or(Some(now));
+        if self.step != Step::AtReader {
+            self.step = Step::DueAt(now);
+        }
+    }
+
+    pub(super) fn due_at(&self) -> Option<Monotonic> {
+        match self.step {
+            Step::DueAt(at) => Some(at),
+            Step::Unscheduled | Step::AtReader => None,
+        }
     }
 
     pub(super) fn next(&mut self, now: Monotonic) -> Option<DiskRead> {
-        (*self.due_at.get_or_insert(now.plus(FIRST_AFTER)) <= now).then(|| {
-            self.due_at = Some(Monotonic::NEVER);
-            DiskRead::Scrub {
-                restart: !std::mem::replace(&mut self.is_begun, true),
-            }
-        })
+        if self.step == Step::Unscheduled {
+            self.step = Step::DueAt(now.plus(FIRST_AFTER));
+        }
+        if self.due_at()? > now {
+            return None;
+        }
+        let restart = !self.is_begun;
+        self.is_begun = true;
+        self.step = Step::AtReader;
+        Some(DiskRead::Scrub { restart })
     }
 
     pub(super) fn on_step(&mut self, bytes: u64, is_complete: bool, now: Monotonic) {
         self.bytes += bytes;
-        self.due_at = Some(now.plus(if self.is_urgent { URGENT_PAUSE } else { PAUSE }));
+        self.step = Step::DueAt(now.plus(if self.is_urgent { URGENT_PAUSE } else { PAUSE }));
         if is_complete && self.is_begun {
-            (self.is_begun, self.is_urgent, self.due_at) = (false, false, Some(now.plus(AGAIN_AFTER)));
+            self.is_begun = false;
+            self.is_urgent = false;
+            self.step = Step::DueAt(now.plus(AGAIN_AFTER));
             self.completed += 1;
         }
     }

@@ -379,6 +379,22 @@ fn a_walk_is_made_in_steps_and_its_further_answers_are_at_hand() {
 }
 
 #[test]
+fn the_first_question_of_an_announced_watch_needs_no_walk() {
+    let steps_of_first_question = |is_announced| {
+        let mut executor = executor();
+        let earlier = write_many(&mut executor, 0..2 * CHANGES_WALK_VERSIONS as u32);
+        if is_announced {
+            executor.keep_changes();
+        }
+        write_many(&mut executor, 0..2 * CHANGES_WALK_VERSIONS as u32);
+        let place = Place::after(earlier.last().unwrap().timestamp);
+        steps(&mut executor, query(place, 250))
+    };
+    assert!(steps_of_first_question(false) > 1);
+    assert_eq!(steps_of_first_question(true), 1);
+}
+
+#[test]
 fn more_changes_than_one_walk_keeps_are_found_by_further_ones() {
     let mut executor = executor();
     let model = write_many(&mut executor, 0..CHANGES_RECENT_MAX as u32 + 10_000);

@@ -438,6 +438,23 @@ async fn a_dry_run_tells_outcome_and_writes_and_nothing_happens() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_watch_of_no_keys_waits_and_moves_on_like_any_quiet_watch() {
+    let database = open(3).await;
+    let mut watch = database.watch(KeyRange::new(Key::default(), Key::default()));
+    let begun = watch.begin().await.expect("a majority is there");
+    let mut answers = 0;
+    let moved = async {
+        while watch.resume().unwrap().hlc < begun.hlc.plus(Duration::from_secs(2)) {
+            assert_eq!(watch.advance().await.expect("a replica answers"), None);
+            answers += 1;
+        }
+    };
+    timeout(PATIENCE, moved).await.expect("it moves on within seconds");
+    assert!(answers < 10, "{answers} answers, where one a second is due");
+    database.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_watch_begins_where_it_was_made() {
     let database = open(3).await;
     for round in 0..20 {

@@ -19,7 +19,7 @@ use super::error::{ReadError, Unavailable, WatchError};
 use super::shared::check_runtime;
 use super::snapshot::{Entries, Snapshot};
 use crate::runtime::mail::calls::{Calls, NotTaken};
-use plimsoll_core::key::{Key, KeyRange};
+use plimsoll_core::key::KeyRange;
 use plimsoll_core::limits::{CHANGES_MAX, REMOTE_WATCHES_MAX, VERSION_RETENTION};
 use plimsoll_engine::client::failover::{PAUSE, is_passing, keep};
 use plimsoll_engine::engine::{Answer, Call, LocalReader};
@@ -343,16 +343,12 @@ impl Watch {
     /// of a busy database would have missed some before its first question. The replica would then
     /// search for them in all of its versions.
     async fn announce(&self) {
-        let nothing = KeyRange::new(Key::default(), Key::default());
-        let query = ChangesQuery {
-            range: nothing,
-            after: Place::after(Timestamp::last_at(Hlc::ZERO)),
-            limit: 1,
-        };
         let replicas = self.database.shared().beginning_at(self.turn);
-        if let Some((_, replica)) = replicas.into_iter().next() {
-            // The answer says nothing, so a slow replica is not waited for.
-            let _ = timeout(ANNOUNCED_WITHIN, ask_one(&replica, &query)).await;
+        if let Some((_, replica)) = replicas.into_iter().next()
+            && let Ok(answer) = replica.send(Call::AnnounceWatch)
+        {
+            // The watch works without the announcement, so a slow replica is not waited for.
+            let _ = timeout(ANNOUNCED_WITHIN, answer).await;
         }
     }
 

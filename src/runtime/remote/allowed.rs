@@ -32,7 +32,7 @@ fn needed(request: &Request) -> Role {
         Request::NodeStatus(_) | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Role::Reader,
         Request::Read { .. } | Request::Changes(_) | Request::Status(_) | Request::Trace(_) => Role::Reader,
         Request::BackedUp(_) | Request::Layout | Request::LateRules | Request::AdmitsEarlierNodes => Role::Reader,
-        Request::Testimony | Request::Written(_) => Role::Reader,
+        Request::Testimony | Request::Written(_) | Request::AnnounceWatch => Role::Reader,
         Request::Results(..) | Request::Acquaintances => Role::Node,
         Request::Call(call) if call.is_dry_run() => Role::Reader,
         Request::Call(_) => Role::Writer,
@@ -69,7 +69,7 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
             Request::NodeStatus(_) | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Ok(()),
             Request::Layout | Request::LateRules | Request::Testimony | Request::AdmitsEarlierNodes => Ok(()),
             Request::Change(_) | Request::Resume(_) | Request::Scrub | Request::Place(_) => Ok(()),
-            Request::Acquaintances => Ok(()),
+            Request::Acquaintances | Request::AnnounceWatch => Ok(()),
             // The answer has only keys that the caller may read.
             Request::Written(_) => Ok(()),
         };

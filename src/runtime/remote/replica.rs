@@ -494,6 +494,7 @@ impl Remote {
             Ok(Response::Rows(rows)) => Some(Answer::Rows(rows, HeldBytes::default())),
             Ok(Response::Tried(tried)) => Some(Answer::Tried(tried, HeldBytes::default())),
             Ok(Response::Changes(changes)) => Some(Answer::Changes(changes, HeldBytes::default())),
+            Ok(Response::WatchAnnounced) => Some(Answer::WatchAnnounced),
             Ok(Response::Status(status)) => Some(Answer::Status(status)),
             Ok(Response::NodeStatus(status)) => match status.into_answer() {
                 Ok(answer) => Some(answer),

@@ -74,6 +74,8 @@ pub(crate) enum Request {
     AdmitsEarlierNodes,
     /// Asks which storage the node knows under each node id.
     Acquaintances,
+    /// Has the node keep the following changes at hand, because a watch is about to begin.
+    AnnounceWatch,
 }
 
 /// A call of a thunk or a query function, from a caller that may run another build.
@@ -222,6 +224,7 @@ impl Request {
                 quorum: None,
             },
             Call::Changes(query) => Self::Changes(query),
+            Call::AnnounceWatch => Self::AnnounceWatch,
             Call::Change(change) => Self::Change(change),
             Call::Status(id) | Call::End(id) => Self::Status(id),
             Call::Silent(known) => Self::Silent(known),
@@ -260,7 +263,7 @@ impl Request {
 
     /// Whether the request changes nothing, and every node would answer it with as much data.
     pub(crate) fn is_read(&self) -> bool {
-        self.is_snapshot_read() || matches!(self, Self::Changes(_))
+        self.is_snapshot_read() || matches!(self, Self::Changes(_) | Self::AnnounceWatch)
     }
 }
 
@@ -300,6 +303,7 @@ pub(crate) enum Response {
     LateRules(Vec<Rule>),
     AdmitsEarlierNodes(bool),
     Acquaintances(Vec<Acquaintance>),
+    WatchAnnounced,
 }
 
 /// Which keys of a client's live queries are written.
@@ -398,6 +402,7 @@ impl From<Answer> for Answered {
             Answer::Tried(tried, held) => (Response::Tried(tried), held),
             Answer::Changes(changes, held) => (Response::Changes(changes), held),
             Answer::Reply(reply) => return Response::Reply(reply).into(),
+            Answer::WatchAnnounced => return Response::WatchAnnounced.into(),
             Answer::Status(status) => return Response::Status(status).into(),
             Answer::Silent(nodes) => return Response::Silent(nodes).into(),
             Answer::Traced(trace) => return Response::Traced(trace).into(),

@@ -257,6 +257,7 @@ impl Session {
                 return None;
             }
             Request::Trace(id) => Call::Trace(id),
+            Request::AnnounceWatch => Call::AnnounceWatch,
             other => return Some(Box::pin(Arc::clone(self).answer_later(other, duty))),
         };
         self.forward(call, duty, &self.respond);
@@ -560,6 +561,7 @@ impl Session {
             | Request::Read { .. }
             | Request::Status(_)
             | Request::Trace(_)
+            | Request::AnnounceWatch
             | Request::Testimony
             | Request::Written(_) => {
                 unreachable!("it was passed on at once")

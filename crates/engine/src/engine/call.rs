@@ -90,6 +90,9 @@ pub enum Call {
     },
     /// Report the changes in a range, as soon as there are any. Answered by [`Answer::Changes`].
     Changes(ChangesQuery),
+    /// Keep the following changes at hand in all groups, because a watch is about to begin.
+    /// Answered by [`Answer::WatchAnnounced`].
+    AnnounceWatch,
     /// Change the members. Answered by [`Answer::Reply`].
     Change(Change),
     /// Report what this replica knows of a transaction. Answered by [`Answer::Status`].
@@ -132,7 +135,7 @@ impl Call {
             Self::Changes(_) | Self::Change(_) | Self::Status(_) | Self::End(_) | Self::Groups | Self::Resume(_) => {
                 false
             }
-            Self::Place(_) => false,
+            Self::AnnounceWatch | Self::Place(_) => false,
             Self::Silent(_) | Self::Trace(_) | Self::Inspect | Self::Resign | Self::Code | Self::Health => false,
         }
     }
@@ -207,6 +210,8 @@ pub enum Answer {
     Tried(Result<(Hlc, Tried), SnapshotError>, HeldBytes),
     /// Changes after the place that was asked for; none if nothing has changed for a while.
     Changes(Result<Changes, SnapshotError>, HeldBytes),
+    /// The following changes are kept at hand.
+    WatchAnnounced,
     /// What the replica knows of a transaction.
     Status(Status),
     /// The nodes that this node does not hear, ascending; see

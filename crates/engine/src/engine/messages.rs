@@ -327,6 +327,11 @@ pub enum Question<C> {
         /// The caller to answer.
         caller: C,
     },
+    /// Keep the following changes at hand in all groups.
+    AnnounceWatch {
+        /// The caller to answer.
+        caller: C,
+    },
     /// Look up what is known of a transaction.
     Status {
         /// The id of the transaction.

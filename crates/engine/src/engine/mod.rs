@@ -59,7 +59,7 @@ mod context;
 mod evaluation;
 mod inspection;
 mod jobs;
-mod legacy;
+pub mod legacy;
 mod reads;
 mod repair;
 pub mod restores;

@@ -420,6 +420,7 @@ impl<C: Caller> Engine<C> {
                 self.reads.publication.on_watch(cx);
                 step.emit(self.reads.inquiries.begin(cx, caller, Inquiry::Changes(query), at));
             }
+            Call::AnnounceWatch => step.emit(self.reads.inquiries.begin(cx, caller, Inquiry::AnnounceWatch, at)),
             Call::Status(id) | Call::End(id) => {
                 step.emit(self.reads.inquiries.begin(cx, caller, Inquiry::Status(id), at))
             }

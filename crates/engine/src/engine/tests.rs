@@ -385,6 +385,14 @@ fn a_resignation_is_answered_when_the_node_has_let_go_and_at_once_afterwards() {
 }
 
 #[test]
+fn the_announcement_of_a_watch_is_answered_without_waiting_for_a_change() {
+    let mut replica = Replica::in_memory(Policy::default());
+    replica.pass(20);
+    replica.step([Input::Call(1, Call::AnnounceWatch)]);
+    assert_eq!(replica.answers, [(1, Answer::WatchAnnounced)]);
+}
+
+#[test]
 fn a_watch_is_told_of_what_follows_and_a_status_names_the_thunks() {
     let mut replica = Replica::in_memory(Policy::default());
     replica.pass(20);

@@ -419,6 +419,12 @@ impl<V: Versions> SerialExecutor<V> {
         Ok(Sought::Found(answer))
     }
 
+    /// Keeps the following changes at hand, as a question does. A watch that begins from now on
+    /// then needs no walk.
+    pub fn keep_changes(&self) {
+        self.recent().ask(self.last);
+    }
+
     /// Keeps an answer that was not passed on whole, so that the next question needs no walk.
     pub(crate) fn keep_answer(&self, query: &ChangesQuery, Changes { changes, upto }: Changes) {
         let mut recent = self.recent();

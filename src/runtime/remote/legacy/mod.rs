@@ -35,6 +35,7 @@ use plimsoll_core::thunk::meter::Figures;
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::ThunkId;
 use plimsoll_engine::client::interest::Poll;
+use plimsoll_engine::engine::legacy::announcement;
 use plimsoll_engine::engine::{
     Callee, CodeStatus, GroupLoad, HealingStatus, Health, LongRun, Page, ReplicaStatus, Rollout,
 };
@@ -306,6 +307,7 @@ impl OldRequest {
             Self::Change(change) => Request::Change(change),
             Self::Status(id) => Request::Status(id),
             Self::Directory(directory) => Request::Directory(directory),
+            Self::Changes(query) if query == announcement::query() => Request::AnnounceWatch,
             Self::Changes(query) => Request::Changes(query),
             Self::Genesis => Request::Genesis,
             Self::Silent(nodes) => Request::Silent(nodes),
@@ -332,6 +334,7 @@ impl OldRequest {
             Request::Status(id) => Self::Status(id),
             Request::Directory(directory) => Self::Directory(directory),
             Request::Changes(query) => Self::Changes(query),
+            Request::AnnounceWatch => Self::Changes(announcement::query()),
             Request::Genesis => Self::Genesis,
             Request::Silent(nodes) => Self::Silent(nodes),
             Request::Trace(id) => Self::Trace(id),
@@ -452,6 +455,7 @@ impl From<Response> for OldResponse {
                 Self::Written(Some((Err(collected), None)))
             }
             Response::Written(Written::Unknown) => Self::Written(None),
+            Response::WatchAnnounced => Self::Changes(Ok(Changes::none(announcement::query().after))),
             Response::AdmitsEarlierNodes(_) | Response::Acquaintances(_) => {
                 unreachable!("no request of 0.5.0 has this response")
             }

@@ -126,6 +126,18 @@ fn a_testified_read_or_dry_run_is_an_attempt_at_a_quorum_read() {
 }
 
 #[test]
+fn a_question_for_no_keys_from_the_beginning_announces_a_watch() {
+    let beginning = [0, 252, 0xff, 0xff, 0xff, 0xff, 0];
+    let question = |range: &[u8]| [&[7], range, &beginning, &[1]].concat();
+    let of_no_keys = round_trip(&client(), &question(&[0, 1, 0]));
+    assert!(matches!(of_no_keys, Request::AnnounceWatch));
+    let of_all_keys = round_trip(&client(), &question(&[0, 0]));
+    assert!(matches!(of_all_keys, Request::Changes(_)));
+    let no_changes = [&[9, 0, 0][..], &beginning].concat();
+    assert_eq!(encode_response(Response::WatchAnnounced), no_changes);
+}
+
+#[test]
 fn nothing_else_may_be_testified() {
     let submit = around_call(&[30, 8, 0], &[0]);
     let nested = vec![30, 7, 30, 4, 1, 0, 0, 0, 0, 0];

@@ -49,6 +49,10 @@ pub(crate) fn check<C>(
             cx.host.check_answers(now.monotonic)?;
             cx.root.check_tells(query.after.timestamp.hlc, now)
         }
+        Call::AnnounceWatch => {
+            cx.host.check_answers(now.monotonic)?;
+            cx.root.check_serves()
+        }
         Call::End(_) => {
             cx.host.check_answers(now.monotonic)?;
             cx.root.check_answers(now.monotonic)

@@ -24,6 +24,8 @@ use plimsoll_store::StoreError;
 pub(crate) enum Inquiry {
     Changes(ChangesQuery),
     Status(TransactionId),
+    /// Keep the following changes at hand.
+    AnnounceWatch,
 }
 
 /// Its answer.
@@ -31,6 +33,7 @@ pub(crate) enum Inquiry {
 pub(crate) enum Finding {
     Changes(Result<Changes, SnapshotError>),
     Status(Status),
+    WatchAnnounced,
 }
 
 /// The searches for other fronts that take several steps, in the order of their turns.
@@ -56,6 +59,10 @@ impl Inquiries {
         };
         Ok(match codec::decode_plain(question.as_bytes()) {
             Ok(Inquiry::Status(asked)) => Some(report(group, id, &Finding::Status(state.noted_status(asked)?))),
+            Ok(Inquiry::AnnounceWatch) => {
+                state.read().executor().keep_changes();
+                Some(report(group, id, &Finding::WatchAnnounced))
+            }
             Ok(Inquiry::Changes(query)) if !self.0.iter().any(is_same) => {
                 self.seek(shared, (group, id, Search::new(query)))
             }

@@ -139,6 +139,10 @@ impl<S: ReplicaState, C: Caller> Reader<S, C> {
                 done.extend(course.map(|course| self.pass_on(course)));
                 self.end_watching();
             }
+            Question::AnnounceWatch { caller } => {
+                watches::keep_changes(&self.shared);
+                done.push(Done::Answer(caller, Answer::WatchAnnounced));
+            }
             Question::Changed => {
                 self.shared.take_news();
                 let courses = self.watches.on_evaluated(&*self.shared);

@@ -35,7 +35,7 @@ impl<S: ReplicaState> Watched for Shared<S> {
     }
 
     fn search(&self, search: Search) -> Result<Sought, SnapshotError> {
-        // A question for no keys announces a watch, and all groups keep their changes for it.
+        // No group owns a range without keys, but the place of its watch must move on all the same.
         let (range, all) = (&search.query().range, KeyRange::from(Key::default()));
         let Some(owners) = self.owners(if range.is_empty() { &all } else { range }) else {
             return Ok(seek(self, search)?.0);
@@ -45,6 +45,14 @@ impl<S: ReplicaState> Watched for Shared<S> {
         search.among(owners.into_iter(), seek, |owner, query, found| {
             owner.read().executor().keep_answer(query, found)
         })
+    }
+}
+
+/// Makes all groups keep their following changes at hand. The process must hold all groups.
+pub(crate) fn keep_changes<S: ReplicaState>(shared: &Shared<S>) {
+    let groups = shared.owners(&KeyRange::from(Key::default()));
+    for group in groups.unwrap_or_else(|| vec![shared]) {
+        group.read().executor().keep_changes();
     }
 }
 
@@ -156,9 +164,7 @@ impl<C: Caller> Watches<C> {
             Ok(Sought::Found(mut changes)) => {
                 let passed_ms = bound.unix_millis().saturating_sub(since.unix_millis());
                 let has_more = !changes.changes.is_empty() && changes.upto < Place::after(Timestamp::last_at(bound));
-                // A question for no keys only announces a watch, whose start waits for the answer.
-                let is_announcement = query.range.is_empty();
-                let is_due = caller.sift(&mut changes) || has_more || is_announcement || passed_ms >= TELL_AFTER_MS;
+                let is_due = caller.sift(&mut changes) || has_more || passed_ms >= TELL_AFTER_MS;
                 if self.waiting.len() >= WATCHES_WAITING_MAX {
                     self.waiting.retain(|other| !other.caller.is_gone());
                 }

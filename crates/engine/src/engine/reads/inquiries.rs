@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use crate::engine::call::{Answer, Caller};
 use crate::engine::context::Context;
+use crate::engine::legacy::announcement;
 use crate::engine::messages::{Effect, Question};
 use crate::engine::quota::ledger::AnswerLedger;
 use crate::engine::reader::inquiry::{Finding, Inquiry};
@@ -71,6 +72,7 @@ impl<C: Caller> GroupInquiries<C> {
                     search: Search::new(query),
                     caller,
                 },
+                Inquiry::AnnounceWatch => Question::AnnounceWatch { caller },
                 Inquiry::Status(id) => Question::Status { id, caller },
             }));
         }
@@ -83,8 +85,11 @@ impl<C: Caller> GroupInquiries<C> {
             Inquiry::Changes(query) if !query.range.of_users().is_empty() => {
                 caller.sifted_groups(map).unwrap_or_else(|| map.owners(&query.range))
             }
-            // A question for no keys announces a watch, and an id does not say where its home is.
-            Inquiry::Changes(_) | Inquiry::Status(_) => map.all(),
+            // No group owns a range without keys, but the place of its watch must move on all the
+            // same.
+            Inquiry::Changes(_) => map.all(),
+            // An announcement names no keys, and an id does not say where its home is.
+            Inquiry::AnnounceWatch | Inquiry::Status(_) => map.all(),
         };
         self.begin_round(Pending {
             caller,
@@ -125,6 +130,7 @@ impl<C: Caller> GroupInquiries<C> {
         if now < self.wake_at {
             return;
         }
+        let instead_of_announcement = announcement::substitute(cx).map(Inquiry::Changes);
         let (host, root, questions) = (&cx.host, &cx.root, &mut cx.inputs);
         for (request, mut call) in Vec::from_iter(self.calls.extract_if(.., |_, call| call.due_at <= now)) {
             let awaited = call.awaited();
@@ -141,7 +147,11 @@ impl<C: Caller> GroupInquiries<C> {
             } else if call.has_nothing_to_ask(host, now) {
                 call.due_at = now.plus(PAUSE);
             } else {
-                let (question, attempt, profile) = (codec::plain_value(&call.inquiry), call.attempts, root.profile());
+                let question = match (&call.inquiry, &instead_of_announcement) {
+                    (Inquiry::AnnounceWatch, Some(substitute)) => codec::plain_value(substitute),
+                    (inquiry, _) => codec::plain_value(inquiry),
+                };
+                let (attempt, profile) = (call.attempts, root.profile());
                 questions.extend(awaited.iter().map(|group| HostInput::Inquire {
                     group,
                     request,
@@ -179,14 +189,16 @@ impl<C: Caller> GroupInquiries<C> {
         }
         let mut call = self.calls.remove(&request)?;
         let may_wait = !call.is_to_be_told(now) && self.calls.len() < WATCHES_WAITING_MAX;
-        let Inquiry::Changes(query) = &mut call.inquiry else {
-            return Some(call.status());
+        let query = match &mut call.inquiry {
+            Inquiry::Changes(query) => query,
+            Inquiry::AnnounceWatch => return Some((call.caller, Answer::WatchAnnounced)),
+            Inquiry::Status(_) => return Some(call.status()),
         };
         let parts = std::mem::take(&mut call.findings)
             .into_values()
             .map(|finding| match finding {
                 Finding::Changes(changes) => changes,
-                Finding::Status(_) => Ok(Changes::none(query.after.clone())),
+                Finding::Status(_) | Finding::WatchAnnounced => Ok(Changes::none(query.after.clone())),
             });
         let mut found = parts
             .collect::<Result<Vec<_>, _>>()
@@ -231,7 +243,7 @@ impl<C> Pending<C> {
     /// The answer if `group` gives none.
     fn without(self, group: GroupId) -> (C, Answer) {
         match self.inquiry {
-            Inquiry::Changes(_) => (
+            Inquiry::Changes(_) | Inquiry::AnnounceWatch => (
                 self.caller,
                 Answer::Reply(Reply::Refused(Refusal::Unavailable { group })),
             ),
@@ -243,7 +255,7 @@ impl<C> Pending<C> {
     fn status(mut self) -> (C, Answer) {
         let statuses = self.groups.iter().map(|group| match self.findings.remove(&group) {
             Some(Finding::Status(status)) => status,
-            Some(Finding::Changes(_)) | None => Status {
+            Some(Finding::Changes(_) | Finding::WatchAnnounced) | None => Status {
                 evaluated: Hlc::ZERO,
                 known: Known::NotYet,
             },

@@ -126,3 +126,38 @@ fn a_node_whose_disk_hangs_as_the_cluster_starts_holds_nobody_back() {
         assert!(report.transactions.committed > 300, "{:?}", report.transactions);
     }
 }
+
+#[test]
+fn records_that_one_group_has_not_run_when_its_build_goes_are_voided_together() {
+    // The second group falls behind the first, so its records lie between ones that have results.
+    let slow =
+        [2, 4, 6].map(|node| format!("{{ place = {node}, part = 'cpu', factor = 3000, from_s = 1.5, until_s = 2.1 }}"));
+    let text = format!(
+        "[world]
+        regions = ['us-east-1', 'us-west-2', 'eu-west-1']
+        nodes_per_region = 2
+        delays = 'aws'
+        load_s = 5
+        drain_s = 40
+        profile = {{ active_tick_ms = 20 }}
+        groups = {{ count = 2, members = [[1, 3, 5], [2, 4, 6]] }}
+        [workload]
+        kind = 'list-append'
+        keys = 400
+        clients_per_region = 20
+        [features]
+        waiting = true
+        [checks]
+        fail_on_stall = true
+        [faults]
+        slow = [{}]",
+        slow.join(", ")
+    );
+    let finished = crate::simulate(&Scenario::parse("gaps.toml", &text, &[]).unwrap(), 6);
+    let crashes_us = Vec::from_iter(finished.crashes.iter().map(|crash| crash.time_us));
+    assert_eq!(crashes_us, [2_100_000; 6], "the seed must deploy to all nodes at once");
+    let report = &finished.report;
+    assert_eq!(report.judgement(), Judgement::Pass, "{:?}", report.violations);
+    // A decree for each record would make it 17.
+    assert!(finished.epoch_changes <= 8, "{:?}", finished.epochs_us);
+}

@@ -59,7 +59,7 @@ impl Acceptor {
         }
         self.assert_within(ballot);
         self.promised = ballot;
-        self.waits_before = [self.waits_before, skip].into_iter().flatten().min();
+        self.waits_before = [self.waits_before.take(), skip].into_iter().flatten().min();
         Ok(())
     }
 

@@ -399,12 +399,12 @@ impl LogEntry {
 
     /// The latest encoding that occurs in it.
     pub fn encoding(&self) -> Encoding {
-        let of_decree = |decree: &Decree| decree.skipped.map(Skip::encoding);
+        let of_decree = |decree: &Decree| decree.skipped.as_ref().map(Skip::encoding);
         let latest = match self {
             Self::Records { records, .. } => records.iter().map(|one| one.transaction.header.encoding).max(),
             Self::Vote { acceptor, .. } => {
                 let accepted = acceptor.accepted.as_ref().and_then(|(_, decree)| of_decree(decree));
-                accepted.max(acceptor.waits_before.map(Skip::encoding))
+                accepted.max(acceptor.waits_before.as_ref().map(Skip::encoding))
             }
             Self::Decree(decree) => of_decree(decree),
             Self::Of(_, entry) => Some(entry.encoding()),

@@ -108,7 +108,7 @@ impl Proposer {
     pub(crate) fn proposal(&self) -> Option<Proposal> {
         match &self.state {
             State::Idle => None,
-            State::Preparing { ballot, goal, .. } => Some(Proposal::Prepare(*ballot, goal.skip)),
+            State::Preparing { ballot, goal, .. } => Some(Proposal::Prepare(*ballot, goal.skip.clone())),
             State::Accepting { ballot, decree, .. } => Some(Proposal::Accept(*ballot, decree.clone())),
         }
     }
@@ -305,7 +305,7 @@ fn build<'a>(
         members: goal.members.clone(),
         coordinators: goal.coordinators.clone(),
         placement: goal.placement.clone(),
-        skipped: goal.skip.filter(is_untouched),
+        skipped: goal.skip.clone().filter(is_untouched),
     }
 }
 

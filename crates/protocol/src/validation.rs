@@ -153,7 +153,10 @@ fn validate_decree(decree: &Decree) -> Result<(), InvalidMessage> {
         coordinators,
         ..
     } = decree;
-    let is_before = decree.skipped.is_none_or(|skipped| skipped.start() < decree.start);
+    let is_before = decree
+        .skipped
+        .as_ref()
+        .is_none_or(|skipped| skipped.start() < decree.start);
     let is_placement = decree.placement.is_possible();
     let is_membership = |membership: &Membership| {
         let is_same = (&membership.members, &membership.coordinators) == (members, coordinators);

@@ -248,12 +248,15 @@ impl Journal {
         self.0.as_ref().map_or(Hlc::MAX, |shared| lock(&shared.files).highest())
     }
 
-    /// Whether the files have a result of this record, or cannot be read.
-    pub(crate) fn may_hold(&self, at: Timestamp) -> bool {
+    /// Whether the files have a result of one of these records, or cannot be read.
+    pub(crate) fn may_hold(&self, records: &[Timestamp]) -> bool {
+        let Some(first) = records.iter().min() else {
+            return false;
+        };
         let mut from = Some(JournalCursor::default());
         while let Some(cursor) = from {
-            match self.page(at.hlc.prev(), cursor, 1 << 20) {
-                Ok(page) if page.results.iter().all(|(found, _)| *found != at) => from = page.next,
+            match self.page(first.hlc.prev(), cursor, 1 << 20) {
+                Ok(page) if page.results.iter().all(|(found, _)| !records.contains(found)) => from = page.next,
                 _ => return true,
             }
         }

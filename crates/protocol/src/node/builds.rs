@@ -83,14 +83,14 @@ impl Node {
     }
 
     /// What decrees have skipped or voided since `after`, each with the start of its epoch.
-    fn decreed(&self, after: Hlc) -> impl Iterator<Item = (Skip, Hlc)> {
+    fn decreed(&self, after: Hlc) -> impl Iterator<Item = (&Skip, Hlc)> {
         let later = self
             .state
             .epochs
             .decrees
             .iter()
             .filter(move |decree| decree.start > after);
-        later.filter_map(|decree| Some((decree.skipped?, decree.start)))
+        later.filter_map(|decree| Some((decree.skipped.as_ref()?, decree.start)))
     }
 
     /// The voidings among those.
@@ -102,7 +102,7 @@ impl Node {
     /// The skipped records among those.
     pub fn skips(&self, after: Hlc) -> impl Iterator<Item = (Timestamp, Hlc)> {
         self.decreed(after)
-            .filter(|(skip, _)| self.state.voiding(*skip).is_none())
+            .filter(|(skip, _)| self.state.voiding(skip).is_none())
             .filter_map(|(skip, start)| Some((skip.record()?, start)))
     }
 
@@ -130,7 +130,12 @@ impl Node {
 
     /// The records that the worker has been given, and is not known to have applied.
     pub fn handed_out(&self) -> impl Iterator<Item = (Timestamp, &Transaction)> {
-        let (first, upto) = (self.evaluated().next(), self.state.replica.evaluation.bound_out());
+        self.unevaluated(self.state.replica.evaluation.bound_out())
+    }
+
+    /// The records up to a bound that this replica is not known to have applied.
+    pub fn unevaluated(&self, upto: Hlc) -> impl Iterator<Item = (Timestamp, &Transaction)> {
+        let first = self.evaluated().next();
         let streams = self.state.epochs.periods().flat_map(|period| period.streams().iter());
         streams.flat_map(move |(&node, stream)| {
             let records = stream.records_from(first).take_while(move |record| record.hlc <= upto);
@@ -235,7 +240,7 @@ impl Node {
 }
 
 impl GroupState {
-    pub(crate) fn voiding(&self, skip: Skip) -> Option<Voiding> {
+    pub(crate) fn voiding(&self, skip: &Skip) -> Option<Voiding> {
         skip.as_voiding(|node| self.epochs.history.knows(node, self.membership()))
     }
 
@@ -255,7 +260,7 @@ impl GroupState {
     /// What the decree must say that makes the skip of this record.
     pub(super) fn skip_for(&self, record: Timestamp) -> Skip {
         self.proposal_for(record)
-            .map_or(Skip::Record(record), |proposal| proposal.skip)
+            .map_or(Skip::Record(record), |proposal| proposal.skip.clone())
     }
 
     /// The rule for the records of an epoch with these members. They keep results for each other

@@ -82,9 +82,9 @@ impl GroupState {
         period: &Period,
         clock: &HybridClock,
         (replica, has_groups, history): (&Replica, bool, &History),
-        skip: Option<Skip>,
+        skip: Option<&Skip>,
     ) -> Reached {
-        let voids = |skip: Skip| {
+        let voids = |skip: &Skip| {
             skip.as_voiding(|node| history.knows(node, period.membership()))
                 .is_some()
         };
@@ -92,10 +92,10 @@ impl GroupState {
             positions: period.durable_positions(),
             clock: clock.last().max(period.last_record()).max(period.ended_at()),
             evaluated: match skip {
-                Some(skip) if replica.stops.consent == Some(skip) => skip.start().prev(),
+                Some(skip) if replica.stops.consent.as_ref() == Some(skip) => skip.start().prev(),
                 // Only the engine can tell whether a voiding is safe, and it has not consented.
                 Some(skip) if voids(skip) => Hlc::MAX,
-                Some(Skip::Record(record)) if has_groups => replica.stops.reached(record),
+                Some(Skip::Record(record)) if has_groups => replica.stops.reached(*record),
                 _ => replica.evaluation.reached(skip.and_then(Skip::record)),
             },
         }
@@ -119,7 +119,7 @@ impl GroupState {
                     &self.epochs.period,
                     (&self.replica, self.has_groups, &self.epochs.history),
                 );
-                let held = |skip| Self::reached(period, &process.clock, replica, skip);
+                let held = |skip: Option<Skip>| Self::reached(period, &process.clock, replica, skip.as_ref());
                 let is_new = self.epochs.succession.on_prepare(
                     &process.liveness,
                     (prepare.ballot, prepare.skip),
@@ -454,7 +454,7 @@ impl GroupState {
             &self.epochs.period,
             (&self.replica, self.has_groups, &self.epochs.history),
         );
-        let reached = |skip| Self::reached(period, &process.clock, replica, skip);
+        let reached = |skip: Option<Skip>| Self::reached(period, &process.clock, replica, skip.as_ref());
         self.epochs.succession.on_persisted(mark, reached, &mut said);
         self.say_all(said);
     }
@@ -478,9 +478,10 @@ impl GroupState {
         let too_many = streams
             .values()
             .filter_map(|stream| stream.first_beyond(evaluated, bytes));
+        let promised = self.epochs.succession.acceptor().waits_before.as_ref();
         let waits_before = too_many
             .chain(above_root)
-            .chain(self.epochs.succession.acceptor().waits_before.map(Skip::start))
+            .chain(promised.map(Skip::start))
             .chain(self.replica.stop().map(|stop| stop.at.hlc))
             .min()
             .map(Timestamp::last_at);
@@ -581,7 +582,7 @@ impl GroupState {
                 .succession
                 .succeed(&mut process.liveness, &self.config, &membership, now.monotonic);
         self.name_put_out(process, now.monotonic);
-        self.epochs.skipped.extend(decree.skipped);
+        self.epochs.skipped.extend(decree.skipped.clone());
         self.replica.stops.consent = None;
         self.epochs.decrees.push(decree);
         self.counters.epoch_changes += 1;

@@ -213,7 +213,7 @@ impl GroupState {
             .epochs
             .decrees
             .iter()
-            .filter_map(|decree| decree.skipped)
+            .filter_map(|decree| decree.skipped.clone())
             .collect();
         let own = state.config.id;
         let (mut membership, mut start) = (genesis, Hlc::ZERO);

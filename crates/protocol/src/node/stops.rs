@@ -141,8 +141,8 @@ impl GroupState {
 /// The node of the root group.
 impl Node {
     /// The earliest of what the end of this epoch may skip or void. All groups here stop before it.
-    pub fn may_skip(&self) -> Option<Skip> {
-        self.state.epochs.succession.acceptor().waits_before
+    pub fn may_skip(&self) -> Option<&Skip> {
+        self.state.epochs.succession.acceptor().waits_before.as_ref()
     }
 
     /// How far groups may evaluate.

@@ -92,7 +92,7 @@ pub(super) struct Aim {
 }
 
 /// An answer or a vote that is not durable yet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Held {
     /// The ballot, and the record that its proposer wants to skip.
     Promise(Ballot, Option<Skip>),
@@ -368,12 +368,12 @@ impl Succession {
     ) -> bool {
         self.proposer.on_ballot(ballot);
         if self.acceptor.promised == ballot {
-            if !self.is_held(Held::Promise(ballot, skip)) {
+            if !self.is_held(&Held::Promise(ballot, skip.clone())) {
                 said.push(self.promise(ballot, held(skip)));
             }
             return false;
         }
-        if let Err(outbid) = self.acceptor.prepare(ballot, skip) {
+        if let Err(outbid) = self.acceptor.prepare(ballot, skip.clone()) {
             said.extend(self.outbid(ballot, outbid));
             return false;
         }
@@ -389,14 +389,14 @@ impl Succession {
     /// Keeps an answer or a vote back until `mark` is durable.
     fn hold(&mut self, mark: SyncMark, what: Held) {
         // A repeated prepare or accept is answered from the first one, and is not written again.
-        assert!(!self.is_held(what), "{what:?} is written twice");
+        assert!(!self.is_held(&what), "{what:?} is written twice");
         let last = self.held.back().map(|(last, _)| *last);
         assert!(last <= Some(mark), "{what:?} waits for {mark:?} behind {last:?}");
         self.held.push_back((mark, what));
     }
 
-    fn is_held(&self, what: Held) -> bool {
-        self.held.iter().any(|(_, held)| *held == what)
+    fn is_held(&self, what: &Held) -> bool {
+        self.held.iter().any(|(_, held)| held == what)
     }
 
     /// The answer to a prepare. Everything in `reached` must be durable.
@@ -435,7 +435,7 @@ impl Succession {
     pub(super) fn on_accept(&mut self, accept: Accept, said: &mut Vec<(NodeId, Message)>) {
         self.proposer.on_ballot(accept.ballot);
         if self.acceptor.has_accepted(accept.ballot) {
-            if !self.is_held(Held::Accepted(accept.ballot)) {
+            if !self.is_held(&Held::Accepted(accept.ballot)) {
                 said.extend(
                     self.accepted(accept.ballot)
                         .filter(|(to, _)| *to == accept.ballot.proposer),

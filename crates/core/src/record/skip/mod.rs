@@ -5,6 +5,7 @@
 mod legacy;
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 
 use bincode::de::Decoder;
 use bincode::de::read::Reader;
@@ -21,7 +22,7 @@ use crate::time::{Hlc, Timestamp};
 use crate::transaction::Transaction;
 
 /// What prepares, votes and decrees carry. They are ordered by their first record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Skip {
     /// This record aborts without running, and keeps that outcome under its id.
     Record(Timestamp),
@@ -30,11 +31,13 @@ pub enum Skip {
 }
 
 /// The records that a decree voids because no member has run them, and none can.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum Voiding {
     Record(Timestamp),
     /// All records of a class from this time to the end of the epoch.
     From(Hlc, Class),
+    /// These records, which lie between others that have results. None of them trusts nobody.
+    Records(Arc<[Timestamp]>),
 }
 
 /// The records of one build that trust the same members.
@@ -52,40 +55,41 @@ pub enum Class {
 }
 
 impl Skip {
-    /// What to propose in order to void these records.
+    /// What to propose in order to void these records. The legacy encoding has room for only the
+    /// first of a list.
     pub fn voiding(voiding: Voiding, encoding: Encoding) -> Self {
         match encoding {
-            Encoding::Legacy => Self::Record(legacy::disguise(voiding)),
+            Encoding::Legacy => Self::Record(legacy::disguise(&voiding)),
             Encoding::Tagged => Self::Void(voiding),
         }
     }
 
     /// The records that it voids, unless it skips one. `exists` says whether a node is or was in
     /// the cluster, which the legacy encoding needs in order to tell the two apart.
-    pub fn as_voiding(self, exists: impl Fn(NodeId) -> bool) -> Option<Voiding> {
+    pub fn as_voiding(&self, exists: impl Fn(NodeId) -> bool) -> Option<Voiding> {
         match self {
-            Self::Record(at) => legacy::voiding_in(at, exists),
-            Self::Void(voiding) => Some(voiding),
+            Self::Record(at) => legacy::voiding_in(*at, exists),
+            Self::Void(voiding) => Some(voiding.clone()),
         }
     }
 
     /// The record that it names, if it is not [`Skip::Void`].
-    pub fn record(self) -> Option<Timestamp> {
+    pub fn record(&self) -> Option<Timestamp> {
         match self {
-            Self::Record(at) => Some(at),
+            Self::Record(at) => Some(*at),
             Self::Void(_) => None,
         }
     }
 
     /// The time of its first record.
-    pub fn start(self) -> Hlc {
+    pub fn start(&self) -> Hlc {
         match self {
             Self::Record(at) => at.hlc,
             Self::Void(voiding) => voiding.start(),
         }
     }
 
-    pub fn encoding(self) -> Encoding {
+    pub fn encoding(&self) -> Encoding {
         match self {
             Self::Record(_) => Encoding::Legacy,
             Self::Void(_) => Encoding::Tagged,
@@ -169,21 +173,31 @@ impl Class {
 
 impl Voiding {
     /// The time of its first record.
-    pub fn start(self) -> Hlc {
+    pub fn start(&self) -> Hlc {
         match self {
-            Self::Record(Timestamp { hlc, .. }) | Self::From(hlc, _) => hlc,
+            Self::Record(Timestamp { hlc, .. }) | Self::From(hlc, _) => *hlc,
+            Self::Records(records) => records.iter().min().map_or(Hlc::MAX, |first| first.hlc),
         }
     }
 
-    pub fn covers(self, at: Timestamp, transaction: &Transaction) -> bool {
+    /// The records that it names one by one, which are none for a class.
+    pub fn named(&self) -> &[Timestamp] {
+        match self {
+            Self::Record(record) => std::slice::from_ref(record),
+            Self::Records(records) => records,
+            Self::From(..) => &[],
+        }
+    }
+
+    pub fn covers(&self, at: Timestamp, transaction: &Transaction) -> bool {
         // Every replica can run a record without a build.
         let Some(build) = transaction.header.build else {
             return false;
         };
         match self {
-            Self::Record(record) => record == at,
+            Self::Record(_) | Self::Records(_) => self.named().contains(&at),
             Self::From(from, class) => {
-                from <= at.hlc && (class.is(build, &Trust::All) || class.is(build, &transaction.header.trust))
+                *from <= at.hlc && (class.is(build, &Trust::All) || class.is(build, &transaction.header.trust))
             }
         }
     }
@@ -216,9 +230,13 @@ mod tests {
             (Skip::Record(at(2)), &b"\x09\x02"[..]),
             (old(Voiding::Record(at(2))), b"\x09\xfc\xfd\xff\xff\xff"),
             (old(all), b"\x09\xfc\xaf\x26\x9e\x95"),
-            (old(held), b"\x09\xfc\x02\xbc\x9a\xd8"),
+            (old(held.clone()), b"\x09\xfc\x02\xbc\x9a\xd8"),
             (Skip::Void(Voiding::Record(at(2))), b"\xff\x00\x09\x02"),
             (Skip::Void(held), b"\xff\x01\x09\x02\x12\x34\x56\x78\x9a\xbc\x02"),
+            (
+                Skip::Void(Voiding::Records([at(2), at(3)].into())),
+                b"\xff\x02\x02\x09\x02\x09\x03",
+            ),
         ] {
             assert_eq!(plain_value(&skip).as_bytes(), bytes, "{skip:?}");
             assert_eq!(decode_plain(bytes), Ok(skip));

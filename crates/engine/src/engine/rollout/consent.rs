@@ -43,14 +43,14 @@ pub(super) fn suffices(cx: &Context, asked: &[NodeId], (time, trust): (Hlc, &Tru
 /// Whether none of the records has been applied here or on this node's word, and none can be. The
 /// promise keeps the next process from running them, and this one from receiving further ones or
 /// telling a bound.
-pub(super) fn consents_to(cx: &Context, voiding: Voiding) -> bool {
+pub(super) fn consents_to(cx: &Context, voiding: &Voiding) -> bool {
     let (Some(own), from) = (cx.registry.build(), voiding.start()) else {
         return false;
     };
     let is_unpromised = |group| match (cx.journal().stored_bound(group), voiding) {
         (StoredBound::None, _) => true,
-        (StoredBound::Upto(bound), Voiding::Record(at)) => bound < at,
         (StoredBound::Upto(bound), Voiding::From(..)) => bound.hlc < from,
+        (StoredBound::Upto(bound), _) => voiding.named().iter().all(|at| bound < *at),
         (StoredBound::Damaged, _) => own_exposure(cx).highest < from,
     };
     match trust_of(cx, voiding) {
@@ -65,16 +65,27 @@ pub(super) fn consents_to(cx: &Context, voiding: Voiding) -> bool {
                 || cx.owners().any(|(_, node)| node.handed_out().any(is_own))
                 || own_exposure(cx).highest >= from
         }
-        Voiding::Record(at) => runs_here(cx, at) || cx.journal().may_hold(at) || own_exposure(cx).doubtful_upto >= from,
+        Voiding::Record(_) | Voiding::Records(_) => {
+            voiding.named().iter().any(|at| runs_here(cx, *at))
+                || cx.journal().may_hold(voiding.named())
+                || own_exposure(cx).doubtful_upto >= from
+        }
     };
     !may_run
 }
 
 /// The trust that all records of a voiding have, if this node can tell it.
-fn trust_of(cx: &Context, voiding: Voiding) -> Option<Trust> {
+fn trust_of(cx: &Context, voiding: &Voiding) -> Option<Trust> {
     let trust_at = |at| cx.transaction_at(at).map(|one| &one.header.trust);
     let class = match voiding {
-        Voiding::Record(at) => return trust_at(at).cloned(),
+        Voiding::Record(_) | Voiding::Records(_) => {
+            let (first, others) = voiding.named().split_first()?;
+            let trust = trust_at(*first)?;
+            if others.iter().any(|other| trust_at(*other) != Some(trust)) {
+                return None;
+            }
+            return Some(trust.clone());
+        }
         Voiding::From(_, class) => class,
     };
     if let Some(group) = class.held_by() {

@@ -5,6 +5,7 @@
 //! module chooses what to propose, and each member judges that for itself in
 //! [`consent`](super::consent). in `docs/internals/deploys.md`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::consent::{consents_to, suffices};
@@ -16,6 +17,7 @@ use plimsoll_core::id::{GroupId, NodeId};
 use plimsoll_core::record::{Class, Encoding, Skip, Trust, Voiding};
 use plimsoll_core::thunk::build::Build;
 use plimsoll_core::time::{Hlc, Monotonic, Now, Timestamp};
+use plimsoll_core::transaction::Transaction;
 use plimsoll_protocol::node::{Standing, Stop};
 use plimsoll_protocol::{Change, ChangeError, Reply};
 
@@ -24,8 +26,10 @@ const STAGGER: Duration = Duration::from_millis(250);
 /// The longest pause after proposals that have failed.
 const BACKOFF_MAX: Duration = Duration::from_secs(8);
 /// A proposal may fail because the epoch ends anyway. From this backoff on, a member is taken to
-/// refuse the whole tail, and records go one at a time.
+/// refuse the whole tail or list, and records go one at a time.
 const TAIL_BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// How many records one decree names at most. Every node keeps all decrees for good.
+const GAPS_MAX: usize = 256;
 /// From this wait on a result counts as missing, and not as late.
 const MISSING_AFTER: Duration = Duration::from_millis(1_500);
 /// How long a stand-in waits for a member that does not answer, and that may have the result.
@@ -74,9 +78,9 @@ impl Voids {
             self.on_new_epoch(cx, effects);
         }
         let asked = cx.root.may_skip();
-        if asked != self.judged {
-            self.judged = asked;
-            let consent = asked.filter(|skip| self.consents_to(cx, *skip));
+        if asked != self.judged.as_ref() {
+            self.judged = asked.cloned();
+            let consent = asked.filter(|skip| self.consents_to(cx, skip)).cloned();
             cx.root.consent_to(consent);
         }
     }
@@ -105,7 +109,7 @@ impl Voids {
 
     /// Whether this node vouches that it has applied none of the records, and will apply none. The
     /// protocol judges any skip for which this is false by what it has handed out.
-    fn consents_to(&self, cx: &Context, skip: Skip) -> bool {
+    fn consents_to(&self, cx: &Context, skip: &Skip) -> bool {
         // A follower was handed the record but cannot run it, so it judges a skip like a voiding.
         let is_followed = |at: &Timestamp| {
             let record = cx.transaction_at(*at);
@@ -116,7 +120,7 @@ impl Voids {
             return false;
         };
         // As a stand-in, this node may run those records at any moment.
-        self.stood_in_upto < voiding.start() && consents_to(cx, voiding)
+        self.stood_in_upto < voiding.start() && consents_to(cx, &voiding)
     }
 
     /// Deals with the first record that waits for a result. Returns the change to propose, if any.
@@ -138,7 +142,7 @@ impl Voids {
             return None;
         }
         if let Some((voiding, asked)) = self.next_voiding(cx, following, missing, now.monotonic) {
-            return self.propose_in_turn(cx, missing, voiding, &asked, now.monotonic);
+            return self.propose_in_turn(cx, missing, &voiding, &asked, now.monotonic);
         }
         if let Some(upto) = self.stands_in_upto(cx, following, missing, now) {
             tracing::warn!(build = %wanted.build, "running transactions of another build, whose results are lost");
@@ -174,12 +178,12 @@ impl Voids {
         &mut self,
         cx: &mut Context,
         Missing { group, wanted }: Missing,
-        voiding: Voiding,
+        voiding: &Voiding,
         asked: &[NodeId],
         now: Monotonic,
     ) -> Option<Change> {
-        let skip = Skip::voiding(voiding, Encoding::at(cx.level()));
-        if cx.root.may_skip().is_some_and(|other| other < skip) {
+        let skip = Skip::voiding(voiding.clone(), Encoding::at(cx.level()));
+        if cx.root.may_skip().is_some_and(|other| *other < skip) {
             self.preceded_at = Some(now);
         }
 
@@ -322,7 +326,7 @@ impl Voids {
         if has_evaluator(cx, missing.group, missing.wanted.build, now) || !cx.root.is_member() {
             return None;
         }
-        candidates(cx, now).find_map(|asked| Some((self.voiding_among(cx, following, missing, &asked)?, asked)))
+        candidates(cx, now).find_map(|asked| Some((self.voiding_among(cx, following, missing, &asked, now)?, asked)))
     }
 
     /// What these members would void, if they suffice and are likely to consent.
@@ -332,6 +336,7 @@ impl Voids {
         following: &Following,
         missing: Missing,
         members: &[NodeId],
+        now: Monotonic,
     ) -> Option<Voiding> {
         assert!(members.contains(&cx.id()), "R-2: a proposer is among those asked");
         let Wanted { at, since, .. } = missing.wanted;
@@ -362,7 +367,7 @@ impl Voids {
         }
         // One decree can cover all trusts of a build, but only if every member is asked.
         let trust = [&Trust::All, trust].into_iter().find(|trust| would_consent(trust))?;
-        Some(self.voiding_of_trusting(cx, missing, trust, &exposures))
+        Some(self.voiding_of_trusting(cx, missing, trust, &exposures, now))
     }
 
     /// The voiding for a record that trusts nobody. Members hold the results of later such records,
@@ -383,15 +388,19 @@ impl Voids {
     }
 
     /// The voiding for a record whose result the members in `trust` would have applied at once. One
-    /// decree takes all records after the last result. Gaps between results go one at a time.
+    /// decree takes all records after the last result, and another one the gaps between results.
     fn voiding_of_trusting(
         &self,
         cx: &Context,
         Missing { wanted, .. }: Missing,
         trust: &Trust,
         exposures: &[(NodeId, Exposure)],
+        now: Monotonic,
     ) -> Voiding {
         let Wanted { at, build, .. } = wanted;
+        if self.backoff >= TAIL_BACKOFF_MAX {
+            return Voiding::Record(at);
+        }
         let trusted = exposures.iter().filter(|(member, _)| trust.includes(*member));
         let tail_start = trusted.fold(at.hlc, |start, (_, exposure)| start.max(exposure.highest.next()));
 
@@ -399,14 +408,14 @@ impl Voids {
         let is_build_gone = exposures
             .iter()
             .all(|(member, _)| cx.root.build_of(*member) != Some(build));
-        if !is_build_gone || cx.root.watermark() < tail_start || self.backoff >= TAIL_BACKOFF_MAX {
-            return Voiding::Record(at);
+        if !is_build_gone || cx.root.watermark() < tail_start {
+            return gaps_from(cx, wanted, trust, now);
         }
         // A tail that begins after this record does not let evaluation go on, so it is worth only
         // one decree.
         let is_tail = |(voiding, _)| matches!(voiding, Voiding::From(_, class) if class.is(build, trust));
         if at.hlc < tail_start && cx.root.voidings(at.hlc).any(is_tail) {
-            return Voiding::Record(at);
+            return gaps_from(cx, wanted, trust, now);
         }
         Voiding::From(tail_start, Class::of(build, trust))
     }
@@ -433,6 +442,34 @@ impl Missing {
         let timeout = if is_all_known { MISSING_AFTER } else { ABSENT_AFTER };
         now.since(since) >= timeout && !has_evaluator(cx, self.group, build, now)
     }
+}
+
+/// The wanted record, with the later ones of its class that would be found missing in their turn. A
+/// decree for each would stop the cluster for as many epoch changes.
+///
+/// The caller has copied the journals of all whom it asks, so a result that is not here is nowhere.
+/// If that is wrong, a member refuses.
+fn gaps_from(cx: &Context, wanted: Wanted, trust: &Trust, now: Monotonic) -> Voiding {
+    let class = Voiding::From(wanted.at.hlc, Class::of(wanted.build, trust));
+    let mut gaps = BTreeSet::from([wanted.at]);
+    for (group, node) in cx.owners() {
+        if has_evaluator(cx, group, wanted.build, now) {
+            continue;
+        }
+        let is_gap = |&(at, record): &(Timestamp, &Transaction)| {
+            // Held results may rest on a record that trusts nobody, so it goes only with them
+            //
+            let is_held = matches!(record.header.trust, Trust::Nobody(_));
+            let is_settled = cx.journal().has(at) || cx.journal().decreed(at, record).is_some();
+            at > wanted.at && class.covers(at, record) && !is_held && !is_settled && cx.runs_in(group, at, record)
+        };
+        let final_records = node.unevaluated(node.watermark().min(cx.root.watermark()));
+        gaps.extend(final_records.filter(is_gap).map(|(at, _)| at));
+    }
+    if gaps.len() == 1 {
+        return Voiding::Record(wanted.at);
+    }
+    Voiding::Records(gaps.into_iter().take(GAPS_MAX).collect())
 }
 
 /// The record that waits for a build which no member of its group runs.

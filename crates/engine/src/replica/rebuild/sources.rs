@@ -245,7 +245,7 @@ impl Sources {
         }
         let mut decreed = Decreed::default();
         for decree in decrees {
-            let Some(skip) = decree.skipped else { continue };
+            let Some(skip) = &decree.skipped else { continue };
             if let Some(voiding) = skip.as_voiding(|node| nodes.contains(&node)) {
                 decreed.void(voiding, decree.start);
             } else if let Some(record) = skip.record() {

@@ -52,7 +52,7 @@ impl Succession {
                 Proposal::Prepare(ballot, skip) => Message::Prepare(Prepare {
                     epoch,
                     ballot: *ballot,
-                    skip: *skip,
+                    skip: skip.clone(),
                 }),
                 Proposal::Accept(ballot, decree) => Message::Accept(Accept {
                     ballot: *ballot,

@@ -32,10 +32,13 @@ impl ShortClass {
     }
 }
 
-pub(super) fn disguise(voiding: Voiding) -> Timestamp {
+pub(super) fn disguise(voiding: &Voiding) -> Timestamp {
     let node = NodeId::new(match voiding {
-        Voiding::Record(at) => !at.node.number(),
-        Voiding::From(_, class) => ShortClass::of(class).0,
+        Voiding::Record(_) | Voiding::Records(_) => {
+            let first = voiding.named().iter().min().expect("a proposal names a record");
+            !first.node.number()
+        }
+        Voiding::From(_, class) => ShortClass::of(*class).0,
     });
     let hlc = voiding.start();
     Timestamp { hlc, node }
@@ -46,7 +49,7 @@ pub(super) fn voiding_in(skip: Timestamp, exists: impl Fn(NodeId) -> bool) -> Op
     if exists(skip.node) {
         return None;
     }
-    let inverted = disguise(Voiding::Record(skip));
+    let inverted = disguise(&Voiding::Record(skip));
     let class = ShortClass(skip.node.number());
     let is_class = class.0 & !HASH_BITS == TRUSTING || class.held_by().is_some();
     if is_class && !exists(inverted.node) {

@@ -96,10 +96,20 @@ fn tidy(cx: &Context) {
 #[test]
 fn a_result_is_claimed_behind_a_gap_and_after_the_journal_has_dropped_it() {
     let cx = context(Shape::Whole(three()), Vec::new());
-    assert!(!consents_to(&cx, from(5)) && consents_to(&cx, from(10)) && consents_to(&cx, Voiding::Record(at(5))));
+    assert!(!consents_to(&cx, &from(5)) && consents_to(&cx, &from(10)) && consents_to(&cx, &Voiding::Record(at(5))));
     tidy(&cx);
-    assert!(!cx.journal().may_hold(at(9)));
-    assert!(!consents_to(&cx, Voiding::Record(at(9))) && consents_to(&cx, from(10)));
+    assert!(!cx.journal().may_hold(&[at(9)]));
+    assert!(!consents_to(&cx, &Voiding::Record(at(9))) && consents_to(&cx, &from(10)));
+}
+
+#[test]
+fn a_list_of_records_is_refused_if_any_of_them_has_a_result() {
+    let cx = context(Shape::Whole(three()), Vec::new());
+    let list = |times: [u64; 3]| Voiding::Records(times.map(at).into());
+    assert!(consents_to(&cx, &list([5, 8, 12])));
+    assert!(!consents_to(&cx, &list([5, 9, 12])));
+    tidy(&cx);
+    assert!(!consents_to(&cx, &list([5, 8, 12])));
 }
 
 #[test]
@@ -107,10 +117,10 @@ fn held_results_are_claimed_up_to_the_stored_bound_whatever_the_journal_has_lost
     // This node has never heard of the build.
     let (cx, build) = (context(Shape::Whole(three()), Vec::new()), Build::of_hash(7));
     let from = |time| Voiding::From(at(time).hlc, Class::of(build, &NOBODY));
-    assert!(consents_to(&cx, from(5)));
+    assert!(consents_to(&cx, &from(5)));
     assert!(cx.journal().keep(&[(GroupId::ROOT, at(5)..=at(7))]));
     tidy(&cx);
-    assert!(!consents_to(&cx, from(7)) && consents_to(&cx, from(8)));
+    assert!(!consents_to(&cx, &from(7)) && consents_to(&cx, &from(8)));
 }
 
 /// What node 1 does while it holds the result of `at(25)`, and node 2 has told its bound in this
@@ -218,7 +228,7 @@ fn a_result_stays_until_the_groups_elsewhere_have_flushed_it() {
     let layout = Layout::new(GroupMap::new(2, []).unwrap(), members).unwrap();
     let cx = context(Shape::Groups(Arc::new(layout)), Vec::new());
     tidy(&cx);
-    assert!(cx.journal().may_hold(at(9)));
+    assert!(cx.journal().may_hold(&[at(9)]));
 }
 
 /// A call that this build is to run.

@@ -67,11 +67,17 @@ impl Following {
             wanted.from = JournalCursor::default();
         }
         self.held.remove(&from);
-        if !send_results(cx, from, wanted, now, effects) {
-            let end = PeerMessage::EndOfResults(wanted.from, own_exposure(cx));
-            cx.send(from, end, now, effects);
-            self.held.insert(from, wanted);
-        }
+        let end = match send_results(cx, from, wanted, now, effects) {
+            Some(next) if cx.journal().bytes_from(wanted.above, next).is_some() => return,
+            // Under load the journal has grown by the time of each further request, so a follower
+            // that had to ask for the end would never learn that a result is missing here.
+            Some(next) => next,
+            None => {
+                self.held.insert(from, wanted);
+                wanted.from
+            }
+        };
+        cx.send(from, PeerMessage::EndOfResults(end, own_exposure(cx)), now, effects);
     }
 
     /// Takes the bytes from `start` on, and returns the work that uses them.
@@ -128,7 +134,7 @@ impl Following {
     /// Answers the followers that wait, and asks for what the worker waits for.
     pub(super) fn tend<C>(&mut self, cx: &Context, now: Now, effects: &mut Vec<Effect<C>>) {
         self.held
-            .retain(|to, wanted| !send_results(cx, *to, *wanted, now, effects));
+            .retain(|to, wanted| send_results(cx, *to, *wanted, now, effects).is_none());
         if self.wanted.is_empty() && self.stopped.is_empty() && cx.applied.awaited.is_empty() {
             return;
         }
@@ -191,18 +197,23 @@ pub(crate) fn own_exposure(cx: &Context) -> Exposure {
     }
 }
 
-/// Returns whether the journal had anything to send.
-fn send_results<C>(cx: &Context, to: NodeId, wanted: ResultsWanted, now: Now, effects: &mut Vec<Effect<C>>) -> bool {
+/// Returns the position behind what was sent, if the journal had anything to send.
+fn send_results<C>(
+    cx: &Context,
+    to: NodeId,
+    wanted: ResultsWanted,
+    now: Now,
+    effects: &mut Vec<Effect<C>>,
+) -> Option<JournalCursor> {
     // A replica that may be wrong tells only which records it may have run.
     if cx.nodes().any(|(_, node)| node.quarantine().is_some()) {
-        return false;
+        return None;
     }
     let asked = wanted.from;
-    let Some((start, bytes)) = cx.journal().bytes_from(wanted.above, asked) else {
-        return false;
-    };
+    let (start, bytes) = cx.journal().bytes_from(wanted.above, asked)?;
+    let next = start.advanced_by(bytes.len());
     cx.send(to, PeerMessage::Results { asked, start, bytes }, now, effects);
-    true
+    Some(next)
 }
 
 fn results_needed_above(cx: &Context) -> Hlc {

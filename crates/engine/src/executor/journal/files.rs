@@ -71,6 +71,16 @@ pub struct JournalCursor {
     offset: u64,
 }
 
+impl JournalCursor {
+    /// The position so many bytes further on in the same file.
+    pub(crate) fn advanced_by(self, bytes: usize) -> Self {
+        Self {
+            offset: self.offset.saturating_add(bytes as u64),
+            ..self
+        }
+    }
+}
+
 /// Some results of a journal.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct JournalPage {
@@ -94,10 +104,7 @@ impl Copied {
         if start != self.next {
             self.rest.clear();
         }
-        self.next = JournalCursor {
-            offset: start.offset.saturating_add(bytes.len() as u64),
-            ..start
-        };
+        self.next = start.advanced_by(bytes.len());
         self.rest.extend(bytes);
         let (mut rest, mut results) = (&self.rest[..], Vec::new());
         while let Some((&[a, b, c, d, sum @ ..], behind)) = rest.split_first_chunk::<HEAD_BYTES>()

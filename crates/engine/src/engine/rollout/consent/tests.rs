@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use super::*;
 use crate::engine::messages::{Effect, Work};
-use crate::engine::peer::ResultBound;
+use crate::engine::peer::{PeerMessage, ResultBound, ResultsWanted};
+use crate::engine::rollout::following::Following;
 use crate::engine::rollout::holding::Holding;
 use crate::engine::rollout::release_journal;
 use crate::engine::{Pipeline, Shape};
-use crate::executor::{Decision, Journal, Release, SerialExecutor, Source};
+use crate::executor::{Decision, Journal, JournalCursor, Release, SerialExecutor, Source};
 use crate::replica::Notes;
 use crate::testing::at;
 use crate::testing::{config, node};
@@ -110,6 +111,30 @@ fn a_list_of_records_is_refused_if_any_of_them_has_a_result() {
     assert!(!consents_to(&cx, &list([5, 9, 12])));
     tidy(&cx);
     assert!(!consents_to(&cx, &list([5, 8, 12])));
+}
+
+/// Under load no request ever finds the journal as the last one left it.
+#[test]
+fn the_end_of_a_journal_is_told_with_its_last_results() {
+    let (cx, mut effects) = (context(Shape::Whole(three()), Vec::new()), Vec::<Effect<()>>::new());
+    let wanted = ResultsWanted {
+        above: Hlc::ZERO,
+        from: JournalCursor::default(),
+        incarnation: cx.root.run(),
+    };
+    Following::default().on_wanted(&cx, (node(2), wanted), NOW, &mut effects);
+    let sent = Vec::from_iter(effects.iter().filter_map(|effect| match effect {
+        Effect::Send { frame, .. } => Some(&frame.envelope.as_ref()?.message),
+        _ => None,
+    }));
+    let [
+        PeerMessage::Results { start, bytes, .. },
+        PeerMessage::EndOfResults(end, _),
+    ] = sent[..]
+    else {
+        panic!("{sent:?}");
+    };
+    assert_eq!(*end, start.advanced_by(bytes.len()));
 }
 
 #[test]

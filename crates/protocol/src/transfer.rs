@@ -186,11 +186,12 @@ impl Transfer {
     }
 
     /// What is due now. `evaluated` is how far this replica has evaluated. `others` are the members
-    /// without this node.
+    /// without this node, and `is_heard` says whether anything has lately come from one of them.
     pub(crate) fn on_time(
         &mut self,
         evaluated: Hlc,
         others: &[NodeId],
+        is_heard: impl Fn(NodeId) -> bool,
         now: Monotonic,
         profile: &Profile,
     ) -> Option<Step> {
@@ -215,6 +216,11 @@ impl Transfer {
             Stage::Asked(since) if now < since.plus(pending.patience(profile)) => return None,
             Stage::Asked(_) => {
                 pending.silences += 1;
+                // A member that is absent gets no further requests in this round. Its group may
+                // have no majority until this transfer has ended.
+                if !is_heard(pending.from) {
+                    pending.silences = pending.silences.next_multiple_of(SILENCES_MAX);
+                }
                 let rounds = pending.silences / SILENCES_MAX / others.len().max(1) as u32;
                 pending.doublings = rounds + pending.silences % SILENCES_MAX;
                 if pending.silences.is_multiple_of(SILENCES_MAX) {
@@ -334,7 +340,7 @@ mod tests {
     }
 
     fn step(transfer: &mut Transfer, at_ms: u64) -> Option<Step> {
-        transfer.on_time(hlc(3), &OTHERS, ms(at_ms), &Profile::wan())
+        transfer.on_time(hlc(3), &OTHERS, |_| true, ms(at_ms), &Profile::wan())
     }
 
     #[test]
@@ -380,6 +386,16 @@ mod tests {
     }
 
     #[test]
+    fn a_member_that_is_not_heard_costs_one_timeout() {
+        let mut transfer = begun();
+        let is_heard = |member| member != node(3);
+        let mut step = |at_ms| transfer.on_time(hlc(3), &OTHERS, is_heard, ms(at_ms), &Profile::wan());
+        assert_eq!(step(0), ask(3, None, &[]));
+        assert_eq!(step(500), ask(2, None, &[]));
+        assert_eq!(step(1_000), ask(2, None, &[]));
+    }
+
+    #[test]
     fn a_piece_that_comes_twice_or_late_makes_nothing_be_asked_for_twice() {
         let mut transfer = begun();
         step(&mut transfer, 0);
@@ -410,7 +426,7 @@ mod tests {
         step(&mut transfer, 0);
         let evaluated = hlc(8);
         assert_eq!(
-            transfer.on_time(evaluated, &OTHERS, ms(10), &Profile::wan()),
+            transfer.on_time(evaluated, &OTHERS, |_| true, ms(10), &Profile::wan()),
             Some(Step::Discard)
         );
         assert!(!transfer.on_chunk(node(3), 0, ms(80)));

@@ -63,10 +63,13 @@ impl GroupState {
             None => self.evaluated(),
         };
         let above = self.replica.transfer.useful_above(evaluated);
-        while let Some(step) = self
-            .replica
-            .transfer
-            .on_time(evaluated, &others, now.monotonic, &self.config.profile)
+        let mut heard = others.clone();
+        heard.retain(|member| self.health(process, *member, now.monotonic).is_heard());
+        let is_heard = |member| heard.contains(&member);
+        while let Some(step) =
+            self.replica
+                .transfer
+                .on_time(evaluated, &others, is_heard, now.monotonic, &self.config.profile)
         {
             match step {
                 Step::Ask { from, bound, cursor } => {

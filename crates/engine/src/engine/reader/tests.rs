@@ -344,4 +344,11 @@ fn once_the_first_piece_of_a_snapshot_is_taken_all_that_may_be_under_way_are_sen
     let first = executor::Chunk::from_bytes(first).unwrap();
     let rest = serve(Some(first.heading().bound), first.next().unwrap().to_bytes());
     assert_eq!(rest.len(), PIECES_IN_FLIGHT);
+
+    // All of them are lost, which must cost one timeout and not one for each.
+    let mut serve_after =
+        |piece: &executor::Chunk| serve(Some(piece.heading().bound), piece.next().unwrap().to_bytes());
+    assert!(serve_after(&first) == rest[..1], "only the requested piece is repeated");
+    let second = executor::Chunk::from_bytes(&rest[0]).unwrap();
+    assert!(serve_after(&second).starts_with(&rest[1..]), "then all the others are");
 }

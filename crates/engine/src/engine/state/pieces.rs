@@ -26,6 +26,8 @@ struct Flight {
     /// The first piece goes alone, so a transfer that is turned down wastes one. Then all go at
     /// once, since each further step would cost a distant node a round trip.
     window: usize,
+    /// Whether the first piece in `sent` has been sent again, behind all the others.
+    has_repeated: bool,
 }
 
 impl Pieces {
@@ -50,9 +52,18 @@ impl Pieces {
         let (flight, asked) = (self.0.entry(to).or_default(), (request.bound, request.cursor.clone()));
         match flight.sent.iter().chain(&flight.next).position(|start| *start == asked) {
             // It is lost or slow. The receiver keeps those behind it.
-            Some(0) if flight.sent.len() > 1 => return Ok(Vec::from_iter(read(asked)?)),
+            Some(0) if flight.sent.len() > 1 => {
+                flight.has_repeated = true;
+                return Ok(Vec::from_iter(read(asked)?));
+            }
             Some(taken @ 1..) => {
                 flight.sent.drain(..taken);
+                // The repeated piece has come, and one that left before it has not. Pieces travel
+                // together, so the rest is probably lost too, and each would cost its own timeout.
+                if std::mem::take(&mut flight.has_repeated) {
+                    flight.sent.clear();
+                    flight.next = Some(asked);
+                }
                 flight.window = PIECES_IN_FLIGHT;
             }
             _ => {
@@ -60,6 +71,7 @@ impl Pieces {
                     sent: VecDeque::new(),
                     next: Some(asked),
                     window: 1,
+                    has_repeated: false,
                 }
             }
         }

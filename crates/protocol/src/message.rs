@@ -75,14 +75,22 @@ pub enum Message {
     Gone(Gone),
     /// Which node has which code.
     Declared(Declared),
-    /// The coordinators that the sender would remove. It is sent from level 7 on.
+    /// The coordinators that the sender would remove.
     Suspicion(Suspicion),
-    /// The number of this frame, by which the receiver notices lost ones. Some frames have one,
-    /// from level 7 on.
+    /// The number of this frame, by which the receiver notices lost ones. Some frames have one.
     Serial(Serial),
 }
 
 impl Message {
+    /// Whether this is the number of its frame, in today's form or the [`legacy`] one.
+    pub fn is_serial(&self) -> bool {
+        match self {
+            Self::Serial(_) => true,
+            Self::Promised(promised) => promised.run == legacy::SERIAL_RUN,
+            _ => false,
+        }
+    }
+
     /// The epoch to which the message belongs. For a decree, it is the epoch that the decree ends.
     pub fn epoch(&self) -> Epoch {
         match self {

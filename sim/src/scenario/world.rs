@@ -181,7 +181,7 @@ pub enum Transport {
     /// frames behind it wait. No frame arrives twice.
     Stream,
     /// As between real nodes. A frame that fits into a packet is a datagram, and arrives with the
-    /// next one if it is lost. Larger frames go in the stream.
+    /// next one if it is lost, but without its number. Larger frames go in the stream.
     Quic,
 }
 

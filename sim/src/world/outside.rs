@@ -346,7 +346,7 @@ impl Outside {
                 self.queue.push(first_us, Event::Frame { node, slot });
             }
             None => match &mut self.echoes {
-                Some(echoes) => drop(echoes.insert((from, to), packet)),
+                Some(echoes) => drop(echoes.insert((from, to), without_serial(packet))),
                 None => self.recycle(packet),
             },
         }
@@ -419,4 +419,14 @@ impl Outside {
         let slot = self.responses.insert((client, response));
         self.queue.push(at_us + self.client_delay_us, Event::Response { slot });
     }
+}
+
+/// What is repeated of a lost packet. Real nodes never repeat its number, so its loss is noticed.
+fn without_serial(mut packet: Packet) -> Packet {
+    if let Ok(mut frame) = Frame::decode(&packet.bytes) {
+        frame.messages.retain(|message| !message.is_serial());
+        packet.bytes.clear();
+        Frame::encode(frame.cluster, frame.from, &frame.messages, &mut packet.bytes).expect("it has not grown");
+    }
+    packet
 }

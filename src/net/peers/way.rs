@@ -30,7 +30,7 @@ pub(super) fn is_said_again(messages: &[Message]) -> bool {
     body_of(messages).all(|(group, message)| {
         let before = last.replace((group, message.epoch()));
         let is_of_epoch = before.is_none_or(|(other, epoch)| other != group || epoch == message.epoch());
-        matches!(message, Message::Append(_) | Message::Row(_) | Message::Serial(_)) && is_of_epoch
+        (matches!(message, Message::Append(_) | Message::Row(_)) || message.is_serial()) && is_of_epoch
     })
 }
 

@@ -6,9 +6,12 @@
 //!
 //! Its fetch names no capacity, and its `Gone` speaks only of memory. `engine/legacy/records.rs`
 //! answers the latter, which needs the state of the node.
+//!
+//! It knows neither numbered frames nor suspicions. They travel as promises that it ignores.
 
 use plimsoll_core::id::{GroupId, NodeId, RequestId};
 use plimsoll_core::key::Value;
+use plimsoll_core::limits::COORDINATORS_MAX;
 use plimsoll_core::thunk::Level;
 use plimsoll_core::time::Hlc;
 use plimsoll_protocol::message::{Fetch, HostMessage, Message, ReadId, Shortage, legacy};
@@ -52,18 +55,49 @@ impl Format {
     }
 
     /// Converts today's messages to this format.
-    pub(crate) fn write(self, messages: &mut [Message]) {
+    pub(crate) fn write(self, messages: &mut Vec<Message>) {
         if let Self::Level6 { sender } = self {
-            for message in messages {
-                write_level_6(message, sender);
+            for index in (0..messages.len()).rev() {
+                match &mut messages[index] {
+                    Message::Suspicion(suspicion) => {
+                        let carriers = legacy::write_suspicion(suspicion);
+                        messages.splice(index..=index, carriers);
+                    }
+                    message => write_level_6(message, sender),
+                }
             }
         }
     }
 
     /// Converts messages of any format to today's.
-    pub(crate) fn read(messages: &mut [Message]) {
-        messages.iter_mut().for_each(read_level_6);
+    pub(crate) fn read(messages: &mut Vec<Message>) {
+        let mut has_signs = false;
+        for message in messages.iter_mut() {
+            if let Message::Promised(promised) = message
+                && let Some(sign) = legacy::read_sign(promised)
+            {
+                *message = sign;
+                has_signs = true;
+            } else {
+                read_level_6(message);
+            }
+        }
+        if has_signs {
+            join_suspicions(messages);
+        }
     }
+}
+
+/// Makes one report of the suspects that have travelled singly.
+fn join_suspicions(messages: &mut Vec<Message>) {
+    messages.dedup_by(|next, first| match (first, next) {
+        (Message::Suspicion(first), Message::Suspicion(next)) if first.epoch == next.epoch => {
+            first.suspects.append(&mut next.suspects);
+            first.suspects.truncate(COORDINATORS_MAX);
+            true
+        }
+        _ => false,
+    });
 }
 
 pub(crate) fn unsized_fetch(fetch: &Fetch) -> legacy::Fetch {
@@ -86,6 +120,7 @@ pub(crate) fn sized_fetch(fetch: &legacy::Fetch, bytes_max: u32) -> Fetch {
 fn write_level_6(message: &mut Message, sender: NodeId) {
     *message = match message {
         Message::Fetch(fetch) => Message::LegacyFetch(unsized_fetch(fetch)),
+        Message::Serial(serial) => legacy::write_serial(*serial),
         Message::Declared(declared) => Message::LegacyDeclared((&*declared).into()),
         Message::Gone(gone) => Message::LegacyGone(legacy::Gone {
             epoch: gone.epoch,
@@ -159,7 +194,7 @@ mod tests {
     use crate::engine::peer::{Frame, PeerMessage, RepairMessage};
     use plimsoll_core::codec;
     use plimsoll_core::id::Epoch;
-    use plimsoll_protocol::message::Gone;
+    use plimsoll_protocol::message::{Gone, Serial, Suspicion};
 
     fn written(mut frame: Frame, level: u32) -> Vec<Message> {
         frame.format = Format::at(Level::new(level), NodeId::new(2));
@@ -256,6 +291,23 @@ mod tests {
         let sent = written(Frame::from(inquiry.clone()), 6);
         assert_eq!(codec::plain_value(&sent).as_bytes(), [1, 18, 8, 1, 0, 2, 7, 5, 1, 9]);
         assert_eq!(Frame::from(sent).messages, inquiry);
+    }
+
+    #[test]
+    fn numbers_and_suspicions_travel_as_promises_below_level_7() {
+        let epoch = Epoch::new(3);
+        let suspicion = |suspects: &[u32]| {
+            let suspects = suspects.iter().copied().map(NodeId::new).collect();
+            Message::Suspicion(Suspicion { epoch, suspects })
+        };
+        let marker = Message::Host(HostMessage::Group(GroupId::FIRST));
+        let serial = Message::Serial(Serial { epoch, number: 200 });
+        let signs = vec![serial, suspicion(&[4, 1]), marker.clone(), suspicion(&[5])];
+        let sent = written(Frame::from(signs.clone()), 6);
+        let is_released = |message: &Message| matches!(message, Message::Promised(_)) || *message == marker;
+        assert!(sent.iter().all(is_released), "{sent:?}");
+        assert!(sent[0].is_serial() && !sent[1].is_serial());
+        assert_eq!(Frame::from(sent).messages, signs);
     }
 
     #[test]

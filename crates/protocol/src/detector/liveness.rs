@@ -31,9 +31,10 @@ pub(crate) struct Liveness {
     pub(super) forgiven: Duration,
     /// Whether any frame has had an echo. Replicas that share a process send none.
     has_echoes: bool,
-    /// Whether a majority must suspect a coordinator before it is removed. Frames are numbered from
-    /// then on too.
+    /// Whether a majority must suspect a coordinator before it is removed.
     pub(crate) has_pre_vote: bool,
+    /// Whether this process numbers its frames, which also shows that it takes part in pre-votes.
+    pub(crate) numbers_frames: bool,
     /// Whether the log of this process is out of space.
     pub(crate) is_log_full: bool,
 }
@@ -50,6 +51,8 @@ pub(super) struct Heard {
     /// Whether its last echo took too long. No excuse for its silence makes up for that.
     pub(super) is_echo_late: bool,
     loss: Loss,
+    /// When a numbered frame last came from it.
+    numbered_at: Monotonic,
     /// Since when it has been heard without a pause.
     pub(super) steady_since: Monotonic,
     /// How long its messages are on their way.
@@ -84,6 +87,7 @@ impl Liveness {
             forgiven: Duration::ZERO,
             has_echoes: false,
             has_pre_vote: false,
+            numbers_frames: false,
             is_log_full: false,
         };
         nodes.into_iter().for_each(|node| liveness.add(node, now));
@@ -96,6 +100,7 @@ impl Liveness {
             at: now,
             last_message: now,
             echoed_at: now,
+            numbered_at: now,
             steady_since: now,
             ..Heard::default()
         };
@@ -108,6 +113,7 @@ impl Liveness {
             forgiven: self.forgiven,
             has_echoes: self.has_echoes,
             has_pre_vote: self.has_pre_vote,
+            numbers_frames: self.numbers_frames,
             is_log_full: self.is_log_full,
             ..Self::new(nodes, now)
         };
@@ -153,16 +159,32 @@ impl Liveness {
     /// The number for a frame to `node` that leaves now, if it gets one.
     #[inline]
     pub(crate) fn serial_for(&mut self, node: NodeId, now: Monotonic) -> Option<u8> {
-        if !self.has_pre_vote {
+        if !self.numbers_frames {
             return None;
         }
         self.nodes.get_mut(&node)?.loss.number(now)
     }
 
     /// Notes that a numbered frame of `node` has arrived.
-    pub(crate) fn on_serial(&mut self, node: NodeId, number: u8) {
+    pub(crate) fn on_serial(&mut self, node: NodeId, number: u8, now: Monotonic) {
         if let Some(heard) = self.nodes.get_mut(&node) {
             heard.loss.on_number(number);
+            heard.numbered_at = now;
+        }
+    }
+
+    /// Uses the pre-vote unless a node is heard that numbers no frames. That one runs release 0.5.0
+    /// and reports no suspects, so a majority might never agree.
+    pub(crate) fn offer_pre_vote(&mut self, own: NodeId, now: Monotonic, profile: &Profile) {
+        self.numbers_frames = true;
+        self.has_pre_vote = true;
+        for (_, heard) in self.nodes.iter_mut().filter(|(node, _)| **node != own) {
+            let is_heard = now.since(heard.last_message) < profile.suspect_after;
+            if is_heard && heard.last_message.since(heard.numbered_at) > profile.suspect_after {
+                self.has_pre_vote = false;
+                // It may have been rolled back, and no number would correct an earlier estimate.
+                heard.loss.forget();
+            }
         }
     }
 
@@ -199,6 +221,34 @@ impl Liveness {
         for heard in self.nodes.values_mut() {
             heard.at = heard.at.plus(silence).min(now);
             heard.echoed_at = heard.echoed_at.plus(silence).min(now);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::node;
+
+    #[test]
+    fn the_pre_vote_rests_while_a_node_is_heard_that_numbers_no_frames() {
+        let profile = Profile::lan();
+        let mut liveness = Liveness::new([1, 2, 3].map(node), Monotonic(0));
+        // In each step node 2 is heard with a number, and node 3 perhaps, with or without one.
+        for (second, is_heard, is_numbered) in [(2, true, false), (4, false, false), (6, true, true), (8, true, false)]
+        {
+            let now = Monotonic(second * 1_000_000);
+            for (peer, is_heard, is_numbered) in [(node(2), true, true), (node(3), is_heard, is_numbered)] {
+                if is_heard {
+                    liveness.nodes.get_mut(&peer).unwrap().last_message = now;
+                }
+                if is_numbered {
+                    liveness.on_serial(peer, second as u8, now);
+                }
+            }
+            liveness.offer_pre_vote(node(1), now, &profile);
+            assert_eq!(liveness.has_pre_vote, is_numbered || !is_heard, "at {second} s");
+            assert!(liveness.serial_for(node(3), now).is_some());
         }
     }
 }

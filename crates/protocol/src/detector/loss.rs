@@ -21,6 +21,10 @@ const AVERAGED: u16 = 64;
 /// one of 40 % exceeds it within a second.
 const LOST_MAX: u16 = ALL / 10 * 3;
 
+/// A lossy peer has recovered below this share. With a single threshold, the noise would let some
+/// node readmit it every few seconds.
+const RECOVERED_BELOW: u16 = ALL / 10 * 2;
+
 /// A longer gap is an outage or a restart, which other signs report. It counts as this many.
 const GAP_MAX: u8 = 4;
 
@@ -34,6 +38,7 @@ pub(super) struct Loss {
     number_at: Monotonic,
     received: Option<u8>,
     lost: u16,
+    is_heavy: bool,
 }
 
 impl Loss {
@@ -66,10 +71,22 @@ impl Loss {
         }
         self.lost -= self.lost / AVERAGED;
         self.received = Some(number);
+        if self.lost > LOST_MAX {
+            self.is_heavy = true;
+        } else if self.lost < RECOVERED_BELOW {
+            self.is_heavy = false;
+        }
+    }
+
+    /// Forgets what was counted of the peer's frames.
+    pub(super) fn forget(&mut self) {
+        self.received = None;
+        self.lost = 0;
+        self.is_heavy = false;
     }
 
     pub(super) fn is_heavy(&self) -> bool {
-        self.lost > LOST_MAX
+        self.is_heavy
     }
 }
 
@@ -90,6 +107,16 @@ mod tests {
     fn two_lost_frames_in_five_are_heavy_loss_and_one_is_not() {
         assert!(becomes_heavy((0..120).filter(|number| number % 5 >= 2)));
         assert!(!becomes_heavy((0..1_000).filter(|number| number % 5 >= 1)));
+    }
+
+    #[test]
+    fn heavy_loss_ends_only_well_below_the_share_at_which_it_began() {
+        let mut loss = Loss::default();
+        for (first, lost_one_in, is_heavy) in [(0, 2, true), (400, 4, true), (800, 10, false)] {
+            let arriving = (first..first + 400_u32).filter(|number| !number.is_multiple_of(lost_one_in));
+            arriving.for_each(|number| loss.on_number(number as u8));
+            assert_eq!(loss.is_heavy(), is_heavy, "one in {lost_one_in}");
+        }
     }
 
     #[test]

@@ -46,10 +46,18 @@ impl Node {
         !self.state.disputed_with(now).is_empty()
     }
 
-    /// From now on, a coordinator is removed only if a majority suspects it. Every member must be
-    /// able to read a [`Suspicion`](crate::message::Suspicion).
+    /// From now on, a coordinator is removed only if a majority suspects it. Every member must
+    /// take part in that.
     pub fn enable_pre_vote(&mut self) {
+        self.process.liveness.numbers_frames = true;
         self.process.liveness.has_pre_vote = true;
+    }
+
+    /// The same until the next call, if all nodes that are heard take part. The driver must send
+    /// the messages for it in their [legacy](crate::message::legacy) form.
+    pub fn offer_pre_vote(&mut self, now: Monotonic) {
+        let config = &self.state.config;
+        self.process.liveness.offer_pre_vote(config.id, now, &config.profile);
     }
 
     /// Notes whether the log is out of space. While it is, the others remove this node from the

@@ -259,7 +259,7 @@ impl GroupState {
             return;
         }
         if let Message::Serial(serial) = message {
-            process.liveness.on_serial(from, serial.number);
+            process.liveness.on_serial(from, serial.number, now.monotonic);
             return;
         }
         if let Message::Acquainted(acquainted) = &message {

@@ -119,8 +119,10 @@ impl<C> Deploys<C> {
         }
         // Only the nodes of a cluster have builds, and distances between them.
         cx.root.allow_lead();
-        if cx.frame_format() == Format::Current {
-            cx.root.enable_pre_vote();
+        match cx.frame_format() {
+            Format::Current => cx.root.enable_pre_vote(),
+            // A sick member may be what keeps the level from rising.
+            Format::Level6 { .. } => cx.root.offer_pre_vote(now.monotonic),
         }
         cx.note_silent_members(now.monotonic);
         self.fitness.poll(cx, &own, now, effects);

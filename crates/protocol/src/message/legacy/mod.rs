@@ -3,9 +3,9 @@
 //! They keep their places in the wire format. The driver converts them before a node takes a frame,
 //! and a node drops any that reach it.
 
-use super::DeclaredBuild;
+use super::{DeclaredBuild, Message, Promised, Serial, Suspicion};
 use plimsoll_core::encoding::{Decode, Encode};
-use plimsoll_core::id::{Epoch, NodeId};
+use plimsoll_core::id::{Epoch, NodeId, RequestId};
 use plimsoll_core::thunk::build::Build;
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::ThunkId;
@@ -45,6 +45,48 @@ pub struct Declaration {
 
 /// What the name of such a thunk begins with.
 const BUILD_PREFIX: &str = "plimsoll.build.";
+
+/// Release 0.5.0 refuses a whole frame for an unknown message, but drops a promise for another run
+/// than its own. So the signs of health travel as promises for these runs, which no node reaches.
+/// Unlike a message of the host, a promise does not end its group's part of the frame.
+pub(super) const SERIAL_RUN: u64 = u64::MAX;
+const SUSPECT_RUN: u64 = u64::MAX - 1;
+
+fn carrier(epoch: Epoch, run: u64, number: u32) -> Message {
+    Message::Promised(Promised {
+        epoch,
+        run,
+        request: RequestId(number.into()),
+        at: Hlc::ZERO,
+    })
+}
+
+/// The number of a frame, in a form that release 0.5.0 ignores.
+pub fn write_serial(serial: Serial) -> Message {
+    carrier(serial.epoch, SERIAL_RUN, serial.number.into())
+}
+
+/// The same for a suspicion, with one message for each suspect.
+pub fn write_suspicion(suspicion: &Suspicion) -> Vec<Message> {
+    let write = |suspect: &NodeId| carrier(suspicion.epoch, SUSPECT_RUN, suspect.number());
+    suspicion.suspects.iter().map(write).collect()
+}
+
+/// The number or the single suspect that a promise carries; `None` for a real promise.
+pub fn read_sign(promised: &Promised) -> Option<Message> {
+    let epoch = promised.epoch;
+    match promised.run {
+        SERIAL_RUN => {
+            let number = promised.request.0.try_into().ok()?;
+            Some(Message::Serial(Serial { epoch, number }))
+        }
+        SUSPECT_RUN => {
+            let suspects = vec![NodeId::new(promised.request.0.try_into().ok()?)];
+            Some(Message::Suspicion(Suspicion { epoch, suspects }))
+        }
+        _ => None,
+    }
+}
 
 pub(crate) fn as_thunk(DeclaredBuild { build, switches }: DeclaredBuild) -> ThunkId {
     ThunkId {

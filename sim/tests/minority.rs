@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use plimsoll_sim::internal::report::Judgement;
-use plimsoll_sim::scenario::{Scenario, Transport};
+use plimsoll_sim::scenario::Scenario;
 use plimsoll_workload::history::Phase;
 
 const REGIONS: [&str; 5] = ["us-east-1", "us-west-2", "eu-west-1", "eu-central-1", "ap-northeast-1"];
@@ -91,11 +91,30 @@ fn two_nodes_with_slow_links_do_not_readmit_each_other() {
 
 #[test]
 fn a_node_with_lossy_links_is_readmitted_only_when_the_loss_has_ended() {
-    let mut scenario = scenario("", &[1], &links_of(&[1], "loss = 0.5"));
-    // The model of QUIC repeats a lost frame whole, with its number. Real nodes repeat only records.
-    scenario.world.network.transport = Transport::Datagrams;
-    let changes = epoch_changes(&scenario);
-    assert!((1..=2).contains(&changes), "{changes}");
+    for loss in ["loss = 0.5", "loss = 0.37"] {
+        let changes = epoch_changes(&scenario("", &[1], &links_of(&[1], loss)));
+        assert!((1..=2).contains(&changes), "{changes} with {loss}");
+    }
+}
+
+#[test]
+fn a_lossy_front_is_removed_while_an_absent_member_keeps_the_level_from_rising() {
+    let cut = |to| format!("{{ from = 5, to = {to}, both = true, until_s = 35 }}");
+    let cuts = Vec::from_iter((1..5).map(cut)).join(", ");
+    let faults = format!("cut = [{cuts}]\n{}", links_of(&[1], "loss = 0.7"));
+    assert_quick(&scenario("first_level = 6\ngroups.count = 3", &[1, 5], &faults), 2);
+}
+
+#[test]
+fn a_change_that_is_requested_of_a_node_with_slow_links_stalls_nobody() {
+    let change = |(at_s, coordinators)| format!("{{ at_s = {at_s}, node = 5, coordinators = '{coordinators}' }}");
+    let changes = [(12, "n1,n2,n3"), (20, "n1,n2,n4"), (28, "n1,n2,n3")].map(change);
+    let faults = format!(
+        "change = [{}]\n{}",
+        changes.join(", "),
+        links_of(&[5], "delay_ms = 900")
+    );
+    assert_quick(&scenario("", &[5], &faults), 2);
 }
 
 #[test]

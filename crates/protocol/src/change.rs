@@ -140,7 +140,7 @@ pub enum ChangeError {
     /// The new members could not decide anything, because no majority of them is heard.
     #[error(
         "no majority: only {live} of the {members} members after the change are reachable; start more \
-         of them first"
+         of them first, or ask another node if this one's links are slow or lossy"
     )]
     NoMajority {
         /// How many of the new members were heard recently.

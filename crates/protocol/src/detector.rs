@@ -494,7 +494,10 @@ impl Detector {
         now: Monotonic,
         profile: &Profile,
     ) -> bool {
-        if !self.health(liveness, node, membership, now, profile).is_healthy() {
+        // A node with sick links readmits nobody. Two of them would readmit each other, and every
+        // round of such an attempt would stall the healthy ones.
+        let can_judge = self.can_judge(liveness, membership, now, profile);
+        if !can_judge || !self.health(liveness, node, membership, now, profile).is_healthy() {
             return false;
         }
         let rested = now.since(self.heard(liveness, node).steady_since);
@@ -755,13 +758,10 @@ impl Detector {
         let mut removed = self.suspects(liveness, membership, is_fenced, now, profile);
         removed.retain(|suspect| may_remove(*suspect));
         let mut stay: BTreeSet<NodeId> = coordinators().filter(|node| !removed.contains(node)).collect();
-        if self.is_in_crash_loop && liveness.has_pre_vote && stay.len() > 1 {
+        if self.is_in_crash_loop && liveness.numbers_frames && stay.len() > 1 {
             stay.remove(&self.own);
         }
-        // A node with sick links readmits nobody. Two of them would readmit each other, and every
-        // round of such an attempt would stall the healthy ones.
-        let can_judge = self.can_judge(liveness, membership, now, profile);
-        let may_return = |node: &&NodeId| can_judge && self.may_return(liveness, **node, membership, now, profile);
+        let may_return = |node: &&NodeId| self.may_return(liveness, **node, membership, now, profile);
         let returning = waiting.iter().filter(may_return);
         let mut wish: BTreeSet<NodeId> = stay.iter().chain(returning).copied().collect();
         if wish.is_empty() {
@@ -795,6 +795,7 @@ impl Detector {
             liveness.active_since,
             liveness.forgiven_at,
             liveness.has_pre_vote,
+            liveness.numbers_frames,
             liveness.is_log_full,
             liveness.forgiven.saturating_sub(*forgiven),
         )

@@ -13,8 +13,8 @@ use plimsoll_core::time::Monotonic;
 pub enum PeerHealth {
     /// It echoes this node's frames in time, and reports no fault of its own.
     Healthy,
-    /// It is heard, but nothing should wait for it. It is deaf, lossy or far too slow, or it reports
-    /// that it cannot evaluate.
+    /// It is heard, but nothing should wait for it. It is deaf, lossy or far too slow, or it
+    /// reports that it cannot evaluate.
     Sick,
     /// It has not been heard for `suspect_after`, or its process has ended.
     Absent,
@@ -63,7 +63,7 @@ impl Detector {
 
     /// Whether this node's own links are healthy, which shows in a responsive majority. Otherwise
     /// it cannot judge the links of any other node.
-    pub(super) fn can_judge(
+    pub(crate) fn can_judge(
         &self,
         liveness: &Liveness,
         membership: &Membership,

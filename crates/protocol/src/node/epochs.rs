@@ -315,6 +315,8 @@ impl GroupState {
         let is_complete = self.epochs.period.watermark().watermark() > self.epochs.epoch_start();
         let evaluated = self.evaluated();
         let (succession, profile) = (&self.epochs.succession, &self.config.profile);
+        // A skip is proposed regardless, because evaluation stands still until it is decided.
+        let is_sidelined = || succession.is_sidelined(&process.liveness, now.monotonic, profile);
         let progress = match self.epochs.reconfiguration.skips() {
             Some(record) => {
                 let standing = (
@@ -333,16 +335,15 @@ impl GroupState {
                 is_complete,
                 evaluated,
                 |node| {
-                    succession
-                        .health(&process.liveness, node, now.monotonic, profile)
-                        .is_heard()
+                    let health = succession.health(&process.liveness, node, now.monotonic, profile);
+                    health.is_heard() && (node == self.config.id || !is_sidelined())
                 },
                 now.monotonic,
                 profile,
             ),
         };
         let (aim, answer) = match progress {
-            Progress::Wait => (self.aim_of_wish().filter(|_| is_complete), None),
+            Progress::Wait => (self.aim_of_wish().filter(|_| is_complete && !is_sidelined()), None),
             Progress::Propose(members, placement) => {
                 let aim = Aim {
                     members,

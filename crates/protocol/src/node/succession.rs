@@ -228,6 +228,13 @@ impl Succession {
         self.detector.health(liveness, node, &self.ending, now, profile)
     }
 
+    /// Whether this node must leave requested changes to the others, because its links are sick.
+    /// Nothing commits from its prepare to its decree, so all would wait for its round trips. A
+    /// coordinator is exempt: unless the links of all nodes are as poor, it is about to be removed.
+    pub(super) fn is_sidelined(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> bool {
+        !self.ending.is_coordinator(self.own) && !self.detector.can_judge(liveness, &self.ending, now, profile)
+    }
+
     /// Whether a majority of the members was heard recently.
     pub(super) fn hears_majority(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> bool {
         let members = &self.ending.members;

@@ -4,6 +4,7 @@
 #![allow(dead_code, reason = "each test program uses a part of it")]
 #![allow(clippy::unwrap_used, reason = "a helper of tests fails the test that calls it")]
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
@@ -14,10 +15,11 @@ use plimsoll::table::catalog::{TABLES, TableState};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll_core::codec::encode_value;
 use plimsoll_core::record::Rules;
+use plimsoll_core::table::name_in;
 use plimsoll_core::table::own::OwnTable;
 use plimsoll_core::thunk::administer::Administer;
 use plimsoll_core::thunk::protected::is_protected;
-use plimsoll_core::thunk::{Keys, Portion, Registry, Submitted, View};
+use plimsoll_core::thunk::{Keys, Order, Portion, Registry, Submitted, View};
 use plimsoll_core::transaction::{Outcome, ThunkId, Transaction, Versioned};
 use plimsoll_engine::client::admit_submitted;
 
@@ -27,6 +29,11 @@ pub(crate) struct Stepped {
     pub(crate) level: u32,
     pub(crate) rows: BTreeMap<Key, Value>,
     tables: BTreeMap<&'static str, Definition>,
+    /// The keys that committed transactions have read or written, once for each time.
+    read: Vec<Key>,
+    written: Vec<Key>,
+    /// How many keys each range deletion has removed.
+    pub(crate) range_deletions: Vec<usize>,
 }
 
 impl Stepped {
@@ -35,7 +42,20 @@ impl Stepped {
             level,
             rows: BTreeMap::new(),
             tables: BTreeMap::new(),
+            read: Vec::new(),
+            written: Vec::new(),
+            range_deletions: Vec::new(),
         }
+    }
+
+    /// Deploys a table, and returns how many keys of the table or index `name` that has read and
+    /// written.
+    pub(crate) fn deploy_counting(&mut self, table: &Definition, name: &str) -> [usize; 2] {
+        self.read.clear();
+        self.written.clear();
+        self.deploy(table).unwrap();
+        let is_counted = |key: &&Key| name_in(key.as_bytes()) == Some(name);
+        [&self.read, &self.written].map(|keys| keys.iter().filter(is_counted).count())
     }
 
     pub(crate) fn call<T: Thunk>(&mut self, thunk: &T) -> Result<(), String> {
@@ -118,11 +138,25 @@ impl Stepped {
         stamp_as_of(self.level, &mut record);
         // A real database does not go on with a build before it declares the table again.
         let now = Timestamp::last_at(Hlc::from_unix_millis(4_102_444_800_000));
-        let (effects, _) = registry.try_out(&record, now, self).unwrap();
+        let view = Recording {
+            stepped: self,
+            read: RefCell::default(),
+        };
+        let (effects, _) = registry.try_out(&record, now, &view).unwrap();
+        let read = view.read.into_inner();
         if let Outcome::Aborted(abort) = effects.outcome {
             return Err(abort.to_string());
         }
+        self.read.extend(read);
         for (key, value) in effects.writes {
+            if let Some(Order::Delete(ranges)) = value.as_ref().and_then(|value| Order::of(&key, value)) {
+                let before = self.rows.len();
+                self.rows
+                    .retain(|key, _| !ranges.iter().any(|range| range.contains(key)));
+                self.range_deletions.push(before - self.rows.len());
+                continue;
+            }
+            self.written.push(key.clone());
             match value {
                 Some(value) => self.rows.insert(key, value),
                 None => self.rows.remove(&key),
@@ -142,6 +176,26 @@ pub(crate) fn stamp_as_of(level: u32, record: &mut Transaction) {
         7 => Rules::Level7,
         _ => panic!("level {level} has no rules of its own"),
     };
+}
+
+/// Notes the keys whose values it hands out.
+struct Recording<'a> {
+    stepped: &'a Stepped,
+    read: RefCell<Vec<Key>>,
+}
+
+impl View for Recording<'_> {
+    fn get(&self, key: &Key) -> Option<Versioned> {
+        let found = self.stepped.get(key)?;
+        self.read.borrow_mut().push(key.clone());
+        Some(found)
+    }
+
+    fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
+        let found = self.stepped.scan(range, portion, direction);
+        self.read.borrow_mut().extend(found.iter().map(|(key, _)| key.clone()));
+        found
+    }
 }
 
 impl View for Stepped {

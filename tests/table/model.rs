@@ -67,6 +67,9 @@ schema!(One { name: String, group: u8, end: Hlc } name, Table::new("items"), Non
 schema!(Two { end: Hlc, group: u16, name: String, note: Option<String> } name, Table::new("items"), Some(|group| group), 1);
 schema!(Three { end: Hlc, group: u32, #[serde(alias = "name")] title: String, note: Option<String> } title, Table::new("items"), Some(|group| group / 2), 2);
 schema!(Four { label: String, group: u32, end: Hlc } label, Table::new("items").evolved_from::<Three>(), None, 0);
+schema!(Five { name: String, group: u8, end: Hlc } name, Table::new("items"), Some(|group| group), 1);
+schema!(Six { name: String, note: Option<String>, group: u8, end: Hlc } name, Table::new("items"), Some(|group| group), 1);
+schema!(Seven { name: String, note: Option<String>, group: u8, end: Hlc } name, Table::new("items"), None, 0);
 
 impl From<Three> for Four {
     fn from(row: Three) -> Self {
@@ -80,7 +83,10 @@ macro_rules! with_schema {
             1 => $call::<One>($($argument),*)$($rest)*,
             2 => $call::<Two>($($argument),*)$($rest)*,
             3 => $call::<Three>($($argument),*)$($rest)*,
-            _ => $call::<Four>($($argument),*)$($rest)*,
+            4 => $call::<Four>($($argument),*)$($rest)*,
+            5 => $call::<Five>($($argument),*)$($rest)*,
+            6 => $call::<Six>($($argument),*)$($rest)*,
+            _ => $call::<Seven>($($argument),*)$($rest)*,
         }
     };
 }
@@ -198,7 +204,29 @@ async fn compare<S: Schema>(database: &Plimsoll, model: &Facts) {
     }
 }
 
-async fn run(seed: u64) {
+/// The versions that are deployed one after the other.
+struct History {
+    versions: &'static [u8],
+    deploys_every: usize,
+    /// Whether a deploy waits for the table to be ready. Only then does it skip the pass over the rows.
+    is_patient: bool,
+}
+
+const CONVERSIONS: History = History {
+    versions: &[1, 2, 3, 4],
+    deploys_every: 20,
+    is_patient: false,
+};
+
+/// An index is dropped and added again over rows that still list its entries. A field is added, so
+/// that rows of both shapes meet the same two changes, and is rolled back.
+const SHORTCUTS: History = History {
+    versions: &[5, 1, 5, 6, 7, 6, 5, 1],
+    deploys_every: 10,
+    is_patient: true,
+};
+
+async fn run(seed: u64, history: &History) {
     let (mut random, folder) = (Xoshiro256PlusPlus::seed_from_u64(seed), tempfile::tempdir().unwrap());
     let open = |version| {
         builder()
@@ -208,16 +236,18 @@ async fn run(seed: u64) {
             .table(with_schema!(version, definition()))
             .open()
     };
-    let (mut version, mut database) = (1, open(1).await.unwrap());
+    let mut versions = history.versions.iter().copied();
+    let mut version = versions.next().unwrap();
+    let mut database = open(version).await.unwrap();
     // Enough rows for a build to take several batches.
     let mut model: Facts = (100..400)
         .map(|id| (id, (id.to_string(), id as u8, Hlc::MAX)))
         .collect();
     let all: Vec<_> = model.iter().map(|(id, fact)| (*id, Some(fact.clone()))).collect();
-    database.submit(&change(1, all)).await.unwrap();
+    database.submit(&change(version, all)).await.unwrap();
     let (mut refused, mut expired) = (0, 0);
     for step in 1..=80 {
-        // Every other deletion meets a crash and a deploy.
+        // At least every other deletion meets a crash and a deploy.
         let purges = step % 10 == 0;
         if purges {
             let first = random.random_range(100..390_u64);
@@ -228,12 +258,15 @@ async fn run(seed: u64) {
             model.retain(|id, fact| !range.contains(&One::TABLE.key(*id)) && !range.contains(&BY_NAME.key(&fact.0)));
             database.submit(&purge(version, range)).await.unwrap();
         }
-        if step % 20 == 10 || random.random_bool(0.05) {
+        let deploys = (step + 10) % history.deploys_every == 0;
+        if deploys || random.random_bool(0.05) {
             // A conversion may go only once the rows are converted, and version 4 has none from 2.
-            if version == 3 {
+            if version == 3 || deploys && history.is_patient {
                 database.table_ready("items").await.unwrap();
             }
-            version = 4.min(version + u8::from(step % 20 == 10));
+            if deploys {
+                version = versions.next().unwrap_or(version);
+            }
             database.stop_replica(1).await.unwrap();
             drop(database);
             database = open(version).await.unwrap();
@@ -294,16 +327,33 @@ async fn run(seed: u64) {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_reader_agrees_with_the_model() {
     for seed in 0..2 {
-        run(seed).await;
+        run(seed, &CONVERSIONS).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_reader_agrees_after_dropped_indexes_and_added_fields() {
+    run(0, &SHORTCUTS).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "100 seeds: with --release in some minutes"]
 async fn a_hundred_seeds() {
     for seed in 0..100 {
-        run(seed).await;
+        run(seed, &CONVERSIONS).await;
+        let is_patient = seed % 2 == 0;
+        run(
+            seed,
+            &History {
+                is_patient,
+                ..SHORTCUTS
+            },
+        )
+        .await;
     }
 }
 
-super::also_with_groups!(every_reader_agrees_with_the_model,);
+super::also_with_groups!(
+    every_reader_agrees_with_the_model,
+    every_reader_agrees_after_dropped_indexes_and_added_fields,
+);

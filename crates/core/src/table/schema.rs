@@ -120,7 +120,8 @@ impl Serialize for Lineage {
             || self.rule_checked_by.is_some()
             || !self.variants.is_empty()
             || self.rehearsed != RowKinds::default();
-        let mut fields = serializer.serialize_struct("Lineage", if is_of_level_7 { 9 } else { 3 })?;
+        // The codec ignores the number of fields.
+        let mut fields = serializer.serialize_struct("Lineage", 3)?;
         fields.serialize_field("conversions", &self.conversions)?;
         fields.serialize_field("has_present_type", &self.has_present_type)?;
         fields.serialize_field("lapsed_indexes", &self.lapsed_indexes)?;

@@ -11,6 +11,7 @@ mod catalog;
 mod cluster;
 mod conversions;
 mod derived;
+mod dropped_indexes;
 mod evolution;
 mod expiry;
 mod feeds;

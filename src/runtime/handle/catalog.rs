@@ -15,7 +15,7 @@ use plimsoll_core::codec::Annexed;
 use plimsoll_core::key::{Direction, Key, KeyRange};
 use plimsoll_core::schedule::FAILURES;
 use plimsoll_core::table::catalog::{self, TABLES, TableState};
-use plimsoll_core::table::{Definition, KeyType, name_in, range_of};
+use plimsoll_core::table::{Definition, KeyType, dropped_indexes_in, name_in, range_of};
 use plimsoll_core::thunk::{DeleteRanges, Refuse, Restoring, Thunk};
 use plimsoll_core::transaction::Abort;
 use plimsoll_protocol::node::Standing;
@@ -231,7 +231,10 @@ impl Plimsoll {
     /// See [`TableError`].
     pub async fn check_indexes(&self, table: &str) -> Result<IndexCheck, TableError> {
         let (state, mut check) = (self.table_state(table).await?, IndexCheck::default());
-        let indexes: Vec<&str> = state.indexes.iter().map(|index| index.name.as_str()).collect();
+        let mut indexes: Vec<&str> = state.indexes.iter().map(|index| index.name.as_str()).collect();
+        // Until an index that was added again is ready, rows list entries of the dropped one.
+        let dropped = dropped_indexes_in(&state);
+        indexes.retain(|index| !dropped.contains(*index));
         check.rows = self.check_links(table, &indexes, &mut check).await?;
         for index in &indexes {
             check.entries += self.check_links(index, &[table], &mut check).await?;

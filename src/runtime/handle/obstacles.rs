@@ -9,7 +9,7 @@ use plimsoll_core::codec::value::annex::annex_at;
 use plimsoll_core::key::{Direction, Key, KeyRange, Value};
 use plimsoll_core::table::catalog::TableState;
 use plimsoll_core::table::own::Findings;
-use plimsoll_core::table::{Definition, name_in, range_of};
+use plimsoll_core::table::{Definition, dropped_indexes_in, name_in, range_of};
 use plimsoll_protocol::{Query, ReadMode, Scan};
 
 const ROWS_AT_ONCE: usize = 500;
@@ -50,8 +50,11 @@ impl Search {
         let scan = Scan::forward(self.rest.clone(), self.rows_at_once);
         let page = database.read(mode, Query::scan(scan)).await?;
         let (check, mut progress) = (database.own(table).row_check(state), Progress::Clear);
+        let dropped = dropped_indexes_in(state);
         for (key, row) in page.answer.ranges.iter().flatten() {
-            if check(key, &row.value).is_err() || database.is_duplicate(mode, table, (key, &row.value)).await? {
+            if check(key, &row.value).is_err()
+                || database.is_duplicate(mode, table, (key, &row.value), &dropped).await?
+            {
                 self.rows_at_once = 1;
                 return Ok(Progress::Blocked);
             }
@@ -78,16 +81,21 @@ impl Plimsoll {
         }
     }
 
-    /// Whether a row lacks a unique entry because another row holds that.
+    /// Whether a row lacks a unique entry because another row holds that. A row may list an entry
+    /// of the `dropped` indexes without holding it.
     async fn is_duplicate(
         &self,
         mode: ReadMode,
         table: &Definition,
         (key, row): (&Key, &Value),
+        dropped: &BTreeSet<String>,
     ) -> Result<bool, ReadError> {
-        let (claimed, held) = (self.own(table).unique_keys(key, row), links(key, row));
+        let claimed = self.own(table).unique_keys(key, row);
+        let mut held = links(key, row);
+        held.retain(|link| name_in(link.as_bytes()).is_none_or(|index| !dropped.contains(index)));
         for entry in claimed.into_iter().filter(|entry| !held.contains(entry)) {
             if let Some(owner) = self.links_at(mode, &entry).await?.pop()
+                && owner != *key
                 && self.links_at(mode, &owner).await?.contains(&entry)
             {
                 return Ok(true);

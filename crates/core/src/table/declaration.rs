@@ -172,11 +172,22 @@ impl Definition {
                     .as_ref()
                     .is_some_and(|stored| self.only_adds_indexes(stored, state));
             for index in &state.to_clean {
+                // Rows may still list the entries of a dropped index, and filling would skip those.
+                schema.is_filling &= !entry.lineage.dropped_indexes.contains(index);
                 schema.is_filling =
                     schema.is_filling && evaluation.scan(&range_of(index), 1, Direction::Forward)?.is_empty();
             }
             if schema.is_filling {
                 state.to_clean.clear();
+            } else if !is_empty
+                && by.checked != Some(true)
+                && !entry.lineage.has_unchecked_keys
+                && let Some(stored) = &stored
+                && self.only_drops_indexes(evaluation, stored, state)
+            {
+                entry.lineage.dropped_indexes.extend(state.to_clean.iter().cloned());
+                schema.is_filling = true;
+                state.is_cleaning = true;
             }
             self.check_names(evaluation, stored, is_empty)?;
         }
@@ -223,7 +234,7 @@ impl Definition {
     }
 
     /// Whether the rows have passed a build with these very types, and keep all their indexes.
-    fn only_adds_indexes(&self, stored: &TableState, planned: &TableState) -> bool {
+    pub(super) fn only_adds_indexes(&self, stored: &TableState, planned: &TableState) -> bool {
         let has_same_types = |before: Schema| {
             before.types.outline == self.types.outline
                 && before.types.conversions == self.types.conversions

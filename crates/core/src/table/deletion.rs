@@ -11,11 +11,11 @@ pub(crate) use pending::{await_pass, release};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::catalog::{self, TableState};
-use super::schema::Schema;
+use super::catalog::{self, IndexState, TableState};
+use super::schema::{Schema, is_dead_link};
 use super::walk::UNLINKED;
 use super::writing::owner_of;
-use super::{Indexing, Table, TableKey, name_in, range_of};
+use super::{Indexing, NAME_END, Table, TableKey, name_in, range_of};
 use crate::codec::{self, Annexed};
 use crate::key::{Key, KeyRange, Value};
 use crate::limits::{DELETION_BATCH_COST, DELETION_BATCH_ROWS_MAX, EVALUATION_COST_MAX};
@@ -64,7 +64,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         } else if !job.has_rule && !catalog::is_registered(evaluation, self.name) {
             // This may be an index that was mistaken for its table, which the caller should learn.
             for (row, value) in evaluation.scan(&job.range, 1, Direction::Forward)? {
-                job.entries_of((&row, &value), None)?;
+                job.entries_of(evaluation, (&row, &value), None)?;
             }
         }
         if codec::follows(Rules::Level7) {
@@ -267,7 +267,7 @@ impl DeleteLater {
         // Reading every entry to find out would make a long list dearer to delete than to write.
         let is_built = state.is_none_or(|state| state.indexes.iter().all(|index| index.is_ready));
         let mut keys = vec![row.clone()];
-        for entry in self.entries_of((row, value), state)? {
+        for entry in self.entries_of(evaluation, (row, value), state)? {
             let before_row_key = without_name(&entry).strip_suffix(without_name(row));
             if is_built && before_row_key.is_some_and(|fields| !fields.is_empty())
                 || (evaluation.get(&entry)?.as_ref().and_then(owner_of)).is_none_or(|owner| owner == *row)
@@ -278,15 +278,28 @@ impl DeleteLater {
         Ok(keys)
     }
 
-    /// The entries that a row lists.
-    fn entries_of(&self, (row, value): (&Key, &Value), state: Option<&TableState>) -> Result<Vec<Key>, Abort> {
+    /// The entries that a row lists, except in dropped indexes.
+    fn entries_of(
+        &self,
+        evaluation: &Evaluation<'_>,
+        (row, value): (&Key, &Value),
+        state: Option<&TableState>,
+    ) -> Result<Vec<Key>, Abort> {
+        let is_in = |link: &Key, index: &IndexState| {
+            let rest = link.as_bytes().strip_prefix(index.name.as_bytes());
+            rest.is_some_and(|rest| rest.first() == Some(&NAME_END))
+        };
+        let is_live = |link: &Key| {
+            state.is_none_or(|state| state.indexes.iter().any(|index| is_in(link, index)))
+                || !is_dead_link(evaluation, row, link)
+        };
         let is_indexed = state.map_or(self.has_rule, |state| !state.indexes.is_empty());
         match Annexed::of(value.as_bytes()) {
             // Only rows have a version.
-            Some(annex) if !is_indexed && annex.has_links() && annex.version().is_none() => {
+            Some(annex) if !is_indexed && annex.version().is_none() && annex.links().any(|link| is_live(&link)) => {
                 Err(self.error("it is an index; call `delete_later` on the table of the rows, with the same range"))
             }
-            Some(annex) => Ok(annex.links().collect()),
+            Some(annex) => Ok(annex.links().filter(is_live).collect()),
             None if is_indexed => Err(self.error(format!(
                 "the row {row} does not list its index entries; delete it in a thunk, and this job will go on"
             ))),

@@ -7,7 +7,7 @@
 //! [gained options](super::added_fields) needs no build.
 //!
 //! Where nothing has changed but that indexes are added, one pass adds their entries and checks
-//! nothing.
+//! nothing. Where indexes are only [dropped](super::dropping), the second pass alone is left.
 //!
 //! Each transaction does one batch, saves its cursor and schedules the next. Writes maintain an
 //! index from the transaction that enters it on, so a pass need see each row only once. Tests:
@@ -15,7 +15,7 @@
 
 use std::time::Duration;
 
-use super::catalog::{self, INDEXES, TABLES, TableState};
+use super::catalog::{self, INDEXES, IndexState, TABLES, TableState};
 use super::declaration::Declare;
 use super::definition::Definition;
 use super::entries::IndexEntries;
@@ -49,6 +49,11 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 /// The pause of a migration before it looks again whether another one has ended.
 const QUEUED_FOR: Duration = Duration::from_millis(100);
+
+/// A followed backup reads about 300,000 deletions a second, and may lag by 30 s. So beyond so many
+/// entries of dropped indexes, each range deletion is followed by this pause.
+const UNPACED_ENTRIES: u64 = 5_000_000;
+const RANGE_DELETION_PAUSE: Duration = Duration::from_millis(200);
 
 /// How many problems are named.
 const PROBLEMS_MAX: usize = 10;
@@ -114,6 +119,14 @@ impl Definition {
         self.save_indexes(evaluation, &entry)?;
         let is_filling = is_batch && entry.is_filling() && !evaluation.has_groups();
         let mut until = evaluation.cost() + if is_filling { FILLING_TIMES * cost } else { cost };
+        let has_deleted_range = is_batch && self.delete_dropped_range(evaluation, &mut entry)?;
+        if has_deleted_range {
+            // The transaction does not see that deletion, and must not write into its range.
+            until = 0;
+        } else if !is_batch && entry.is_filling() && entry.state.is_cleaning {
+            // The job deletes entries far more cheaply, so only a small index is emptied at once.
+            until = evaluation.cost() + SWITCH_COST;
+        }
         // A program that declares several tables may yet be refused one, so no value changes at
         // once.
         let is_rewriting = |entry: &Entry| entry.schema.as_ref().is_some_and(|schema| schema.is_rewriting);
@@ -141,6 +154,8 @@ impl Definition {
         let (job, now) = (catalog::job_of(self.name), evaluation.now().hlc);
         let next = if is_queued && entry.state.building.is_none() {
             now.plus(QUEUED_FOR)
+        } else if has_deleted_range && entry.state.building > Some(UNPACED_ENTRIES) {
+            now.plus(RANGE_DELETION_PAUSE)
         } else if entry.schema.is_some() {
             evaluation.next_batch().map_or(now.minus(BACKDATED), |next| next.due)
         } else {
@@ -346,9 +361,10 @@ impl Definition {
             return;
         }
         state.indexes.iter_mut().for_each(|index| index.is_ready = true);
-        lineage
-            .lapsed_indexes
-            .retain(|name| state.indexes.iter().all(|index| index.name != *name));
+        for IndexState { name, .. } in &state.indexes {
+            lineage.lapsed_indexes.remove(name);
+            lineage.dropped_indexes.remove(name);
+        }
         lineage.has_present_type = false;
         lineage.has_unchecked_keys = false;
         state.is_described = true;
@@ -400,7 +416,7 @@ fn many_of(evaluation: &mut Evaluation<'_>, table: &str, next: &mut Option<Key>)
     Ok(found.into_iter().map(|(key, found)| (key, found.value)).collect())
 }
 
-fn rest_of(table: &str, next: &mut Option<Key>) -> KeyRange {
+pub(super) fn rest_of(table: &str, next: &mut Option<Key>) -> KeyRange {
     let all = range_of(table);
     next.take()
         .zip(all.end())

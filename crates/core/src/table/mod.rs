@@ -19,6 +19,7 @@ mod cursor;
 pub mod declaration;
 mod definition;
 pub mod deletion;
+mod dropping;
 mod entries;
 mod enums;
 mod evolution;
@@ -60,7 +61,7 @@ pub use number::Number;
 pub(crate) use partition::component;
 #[cfg(feature = "macros")]
 pub use plimsoll_macros::{Row, TableKey};
-pub use schema::{Variants, outline_in, variants_in};
+pub use schema::{Variants, dropped_indexes_in, outline_in, variants_in};
 pub use tuple::{ComponentOf, PrefixBounds, PrefixOf};
 
 use std::cell::Cell;

@@ -3,16 +3,18 @@
 //! Clients of 0.2.0 refuse a [`TableState`] with more fields, so this is stored as its first
 //! sample. Those of 0.3.0 refuse a [`Schema`] with more, so the [`Lineage`] is the second.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::catalog::{MigrationState, TableState, indexes_of, state_of};
+use super::catalog::{MigrationState, TABLES, TableState, indexes_of, state_of};
+use super::name_in;
 use super::row_key::RowKey;
 use super::row_kinds::RowKinds;
 use crate::codec;
-use crate::key::Value;
+use crate::key::{Key, Value};
 use crate::thunk::Evaluation;
 
 const MARKER: &[u8] = b"\xffschema\xff";
@@ -48,7 +50,8 @@ pub(super) struct Schema {
     pub(super) is_one_way: bool,
     /// Whether rows were rewritten in that way since the conversions last changed.
     pub(super) has_converted: bool,
-    /// Whether the build only fills indexes that began empty, for rows that are known to be right.
+    /// Whether the rows are known to be right, so that the build only fills indexes that began
+    /// empty, or only empties dropped ones.
     pub(super) is_filling: bool,
     /// Whether the build is in its last pass.
     pub(super) is_rewriting: bool,
@@ -83,6 +86,9 @@ pub(super) struct Lineage {
     pub(super) has_present_type: bool,
     /// The indexes that were ready once, and have been dropped or are built again.
     pub(super) lapsed_indexes: BTreeSet<String>,
+    /// The indexes that were [dropped](super::dropping) without a pass over the rows, which may
+    /// still list their entries. A name stays until an index of that name is ready again.
+    pub(super) dropped_indexes: BTreeSet<String>,
     /// `None` unless a derived row has declared the table at level 7 or later.
     pub(super) row_key: Option<RowKey>,
     /// The tables and indexes that the unfinished migrations have taken, this table among them.
@@ -138,6 +144,9 @@ impl Serialize for Lineage {
         fields.serialize_field("conversions", &self.conversions)?;
         fields.serialize_field("has_present_type", &self.has_present_type)?;
         fields.serialize_field("lapsed_indexes", &self.lapsed_indexes)?;
+        if !self.dropped_indexes.is_empty() {
+            fields.serialize_field("dropped_indexes", &self.dropped_indexes)?;
+        }
         if is_of_level_7 {
             fields.serialize_field("row_key", &self.row_key)?;
             fields.serialize_field("taken", &self.taken)?;
@@ -176,6 +185,38 @@ pub(super) fn is_being_filled(
         return false;
     };
     awaits_first_build || Lineage::of(&state).is_some_and(|lineage| lineage.lapsed_indexes.contains(index))
+}
+
+/// The names of the indexes for which a table's rows may list entries that do not exist, because
+/// the index was dropped and has not been ready since.
+pub fn dropped_indexes_in(state: &TableState) -> BTreeSet<String> {
+    Lineage::of(state).unwrap_or_default().dropped_indexes
+}
+
+/// Whether a link of `row` leads into a dropped index. Its key may be another table's by now.
+#[cold]
+pub(super) fn is_dead_link(evaluation: &Evaluation<'_>, row: &Key, link: &Key) -> bool {
+    const KEPT: usize = 16;
+    thread_local! {
+        // Each row of a table may have such a link, and the table's row of the catalog is large.
+        static DECODED: RefCell<Vec<(Value, BTreeSet<String>)>> = const { RefCell::new(Vec::new()) };
+    }
+    let stored = name_in(row.as_bytes()).and_then(|table| evaluation.catalog(&TABLES.key(table)));
+    let Some((stored, index)) = stored.zip(name_in(link.as_bytes())) else {
+        return false;
+    };
+    DECODED.with_borrow_mut(|decoded| {
+        if let Some((_, dropped)) = decoded.iter().find(|(known, _)| *known == stored) {
+            return dropped.contains(index);
+        }
+        let state: TableState = codec::decode_value(&stored).unwrap_or_default();
+        let mut dropped = dropped_indexes_in(&state);
+        dropped.retain(|name| state.indexes.iter().all(|added_again| added_again.name != *name));
+        let is_dead = dropped.contains(index);
+        decoded.truncate(KEPT - 1);
+        decoded.insert(0, (stored, dropped));
+        is_dead
+    })
 }
 
 /// What the catalog knows of the rows that are checked.

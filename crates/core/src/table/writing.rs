@@ -47,7 +47,14 @@ pub(super) fn link(
     let mut links = SmallVec::<Key, 4>::from_iter(annexed.links());
     let mut writes = SmallVec::<(Key, Value), 2>::new();
     let all = entries.iter().map(|(key, entry)| (Key::new(key), entry));
-    for (key, entry) in all.filter(|(key, _)| !links.contains(key)) {
+    for (key, entry) in all {
+        if links.contains(&key) {
+            // An imported row may list an entry of an index that was dropped where it came from.
+            if codec::follows(Rules::Level7) && evaluation.may_write(&key) && evaluation.get(&key)?.is_none() {
+                return Ok(false);
+            }
+            continue;
+        }
         let is_free = entry.kind == Kind::Plain || entry.kind == Kind::Unique && evaluation.get(&key)?.is_none();
         let Some(value) = entry.linked(annexed.expiry, row).filter(|_| is_free) else {
             return Ok(false);
@@ -364,6 +371,9 @@ impl Write<'_> {
         };
         for key in gone {
             let (old, key) = (by_rule.get(key), Key::new(key));
+            if old.is_none() && schema::is_dead_link(evaluation, self.row, &key) {
+                continue;
+            }
             let is_own = |found: Value| match owner_of(&found) {
                 Some(owner) => owner == *self.row,
                 None => old.is_none_or(|old| old.has_value_of(&found)),

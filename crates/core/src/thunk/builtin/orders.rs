@@ -1,7 +1,8 @@
 //! Thunks whose one write is an order to the executor, under a key of the system.
 //!
 //! So the order is journalled and digested like any write, however much it changes. Each of them is
-//! a transaction by itself. Tests: `tests/recovery/ranges.rs` and `backup/tests/backup.rs`.
+//! a transaction by itself. The job that empties a dropped index gives such an order too. Tests:
+//! `tests/recovery/ranges.rs` and `backup/tests/backup.rs`.
 
 use serde::{Deserialize, Serialize};
 
@@ -68,6 +69,22 @@ impl Thunk for DeleteRanges {
         let ranges = self.footprint().ranges;
         evaluation.check_range_deletion(&ranges)?;
         evaluation.put(&DeleteRange::key(), plain_value(&ranges))
+    }
+}
+
+impl Evaluation<'_> {
+    /// Has the executor delete `range` when this transaction is applied. The transaction must be
+    /// open, so that all later ones wait for it, and must write no key of the range.
+    pub(crate) fn order_range_deletion(&mut self, range: KeyRange) -> Result<(), Abort> {
+        assert!(
+            !self.has_groups(),
+            "only a record that is marked for it reaches all groups"
+        );
+        assert!(
+            self.own_write(&DeleteRange::key()).is_none(),
+            "a second order would replace the first"
+        );
+        self.write_unchecked(&DeleteRange::key(), Some(plain_value(&vec![range])))
     }
 }
 

@@ -89,7 +89,7 @@ impl Evaluation<'_> {
     }
 
     /// Each table that has indexes in the catalog, with those.
-    fn indexed_tables(&self) -> impl Iterator<Item = (String, Vec<IndexState>)> + use<> {
+    pub(crate) fn indexed_tables(&self) -> impl Iterator<Item = (String, Vec<IndexState>)> + use<> {
         let rows = self.view.view.scan_catalog(&INDEXES.all()).into_iter();
         rows.filter_map(|(key, row)| INDEXES.decode_row(&key, &row.value).ok())
     }

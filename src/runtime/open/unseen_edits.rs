@@ -9,7 +9,7 @@ use plimsoll_core::table::Definition;
 use plimsoll_core::table::catalog::TABLES;
 use plimsoll_core::table::own::Findings;
 use plimsoll_engine::engine::RowCheck;
-use plimsoll_protocol::ReadMode;
+use plimsoll_protocol::{Query, ReadMode};
 use tokio::time::{sleep, timeout};
 
 use crate::runtime::handle::database::Plimsoll;
@@ -106,8 +106,14 @@ pub(super) async fn check_types(shared: Weak<Shared>) -> Option<()> {
 /// The first rows that an opaque type or a renamed key of this program would misread, in words.
 async fn misread_rows(database: &Plimsoll) -> Result<Option<String>, ReadError> {
     let registry = database.registry();
-    for table in registry.tables() {
-        let stored = database.row(ReadMode::Snapshot, TABLES, table.name()).await?;
+    let keys = Vec::from_iter(registry.tables().map(|table| TABLES.key(table.name())));
+    if keys.is_empty() {
+        return Ok(None);
+    }
+    let catalog = database.read(ReadMode::Snapshot, Query::keys(keys)).await?;
+    for (table, row) in registry.tables().zip(catalog.answer.keys) {
+        let key = TABLES.key(table.name());
+        let stored = row.map(|row| TABLES.decode_value(&key, &row.value)).transpose()?;
         // A table with problems needs a deploy to correct it, and the switch refuses an unsafe one.
         if let Some(stored) = stored.filter(|stored| stored.problems.is_empty())
             && (table.is_opaque() || database.own(table).renames_key(&stored))

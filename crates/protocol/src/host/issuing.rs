@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Step;
+use super::held_window::HeldWindow;
 use crate::node::HeldBack;
 use crate::submission::{Routed, Submission};
 use crate::{Doubt, Effect, Refusal, Reply};
@@ -27,6 +28,7 @@ pub(super) struct Issuing {
     evaluated: BTreeMap<GroupId, Hlc>,
     /// For each group, the contributions that this front's transactions have left there.
     garbage: BTreeMap<GroupId, Garbage>,
+    held_window: HeldWindow,
     /// The prices of the costly transactions that were answered since the driver last asked.
     pub(super) prices: Vec<(Timestamp, u64)>,
 }
@@ -98,7 +100,13 @@ impl Step<'_> {
         } else {
             self.sole_runner(transaction)
         };
-        let is_ready = self.check_route(route, transaction)? == Readiness::Now && !self.must_wait(transaction, runner);
+        let mut is_ready =
+            self.check_route(route, transaction)? == Readiness::Now && !self.must_wait(transaction, runner);
+        let trusts_nobody = runner.is_some_and(|runner| self.host.trusted.without_majority.contains(&runner));
+        let is_limited = trusts_nobody && route.is_across();
+        if is_limited && self.host.issuing.held_window.is_full(self.now.monotonic) {
+            is_ready = false;
+        }
         let hlc = if is_ready { self.next_timestamp(route) } else { None };
         let Some(hlc) = hlc else {
             let held_back = HeldBack::Routed(request, routed);
@@ -111,6 +119,9 @@ impl Step<'_> {
         record.hlc = hlc;
         self.host.trusted.apply_to(&mut record.transaction, runner);
         routed.since = self.now.monotonic;
+        if is_limited {
+            self.host.issuing.held_window.on_issued(hlc, self.now.monotonic);
+        }
         self.issue(route, &routed.record);
         self.root.state.front.submissions.wait(hlc, request, Some(routed));
         Ok(())
@@ -239,6 +250,7 @@ impl Step<'_> {
         if node != self.root.id() {
             return;
         }
+        self.host.issuing.held_window.on_answered(hlc, self.now.monotonic);
         if let Some(submission) = self.root.state.front.submissions.take(hlc) {
             return self.answer(submission, settlement);
         }

@@ -16,6 +16,7 @@ mod changes;
 mod exchange;
 mod frames;
 mod group;
+mod held_window;
 mod inputs;
 mod issuing;
 mod limits;

@@ -180,8 +180,6 @@ impl Plimsoll {
             }
         }
         if let Some(stored) = stored.as_ref().filter(|stored| own.is_unchanged_in(stored)) {
-            // A new default of a field does not change the definition, and may yet be refused.
-            plan.refusals.extend(table.applied_to(Some(stored.clone())).err());
             if table.is_opaque() && stored.problems.is_empty() {
                 let checked = self.check_rows(table, stored, ReadMode::Strict).await?;
                 plan.refusals.extend(checked.err().into_iter().flatten());

@@ -16,7 +16,6 @@ pub mod value;
 
 pub use envelope::{HEADER_BYTES, Header, Kind, decode, encode};
 pub use error::{DecodeError, EncodeError};
-pub(crate) use value::added::{field_names, only_lacks_nones};
 #[cfg(test)]
 pub(crate) use value::annex::expiring;
 pub use value::annex::{Annexed, expiry_of, has_expired, without_annex};

@@ -58,11 +58,7 @@ pub struct Definition {
     pub(super) samples: Vec<Value>,
     /// The same samples as level 3 encodes them.
     pub(super) former_samples: Vec<Value>,
-    pub(super) sample: Sample,
 }
-
-/// Makes values of the rows' type, in which the named fields are `None`.
-type Sample = fn(Numbers, &[String]) -> Samples;
 
 impl<K, V, I> From<Table<K, V, I>> for Definition
 where
@@ -96,7 +92,7 @@ struct Typed {
     row_key: Option<RowKey>,
     partition: Option<fn() -> Component>,
     row_type: Probed,
-    sample: Sample,
+    sample: fn(Numbers) -> Samples,
 }
 
 impl Definition {
@@ -116,7 +112,7 @@ impl Definition {
                 );
             }
         }
-        let (values, outline) = catch(|| (typed.sample)(numbers, &[])).unwrap_or((
+        let (values, outline) = catch(|| (typed.sample)(numbers)).unwrap_or((
             Vec::new(),
             Outline {
                 hash: 0,
@@ -173,7 +169,6 @@ impl Definition {
                 let _inexact = codec::inexactly();
                 samples()
             },
-            sample: typed.sample,
             rows,
         }
     }

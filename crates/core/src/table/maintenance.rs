@@ -3,8 +3,7 @@
 //!
 //! A build has three passes. The first checks each row and writes its entries, the second removes
 //! the entries that no row lists, and only if no row had a problem does the third rewrite values.
-//! At level 3, and for rows without an annex, the first pass rewrites them. A type that has only
-//! [gained options](super::added_fields) needs no build.
+//! At level 3, and for rows without an annex, the first pass rewrites them.
 //!
 //! Where nothing has changed but that indexes are added, one pass adds their entries and checks
 //! nothing. Where indexes are only [dropped](super::dropping), the second pass alone is left.
@@ -20,7 +19,7 @@ use super::declaration::Declare;
 use super::definition::Definition;
 use super::entries::IndexEntries;
 use super::row_kinds::RowKinds;
-use super::schema::{Entry, Lineage, Schema};
+use super::schema::{Entry, Schema};
 use super::writing::{link, owner_of};
 use super::{KeyType, Taken, name_in, range_of};
 use crate::codec::{self, Annexed, decode_value, is_same_row};
@@ -87,12 +86,7 @@ impl Maintenance for Definition {
 
     fn switch(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
         match TABLES.get(evaluation, self.name)? {
-            Some(state) if self.is_adopted_in(&state) => {
-                // A new default of a field does not change the definition.
-                let Lineage { unsaved, .. } = Lineage::of(&state).unwrap_or_default();
-                self.check_unsaved(&unsaved).map_err(Abort::Refused)?;
-                self.check_unseen_change(evaluation, &state, 0)
-            }
+            Some(state) if self.is_adopted_in(&state) => self.check_unseen_change(evaluation, &state, 0),
             _ => self.maintain(&Value::default(), evaluation, SWITCH_COST),
         }
     }
@@ -354,7 +348,6 @@ impl Definition {
     /// A row with a problem has got none of its entries, so no new index is complete then.
     fn end_pass(&self, Entry { state, schema, lineage }: &mut Entry) {
         let passed = state.building.take();
-        let has_checked_rows = schema.as_ref().is_some_and(|schema| !schema.is_filling);
         lineage.rehearsed = RowKinds::default();
         schema.iter_mut().for_each(|schema| schema.is_filling = false);
         if !state.problems.is_empty() {
@@ -374,9 +367,6 @@ impl Definition {
             if schema.is_rewriting {
                 (state.building, state.is_cleaning) = (passed, false);
                 return;
-            }
-            if has_checked_rows {
-                self.forget_saved(&mut lineage.unsaved, schema.is_rolled_back());
             }
             if std::mem::take(&mut schema.is_one_way) {
                 schema.end_history();

@@ -14,7 +14,7 @@ use super::definition::{Definition, ForRow};
 use super::maintenance::next_of;
 use super::range_of;
 use super::row_kinds::RowKinds;
-use super::schema::{Entry, Unsaved};
+use super::schema::Entry;
 use crate::codec::{self, decode_value};
 use crate::key::{Key, Value};
 use crate::record::Rules;
@@ -184,9 +184,6 @@ impl Definition {
             return Ok(());
         };
         let (step, mut touched) = (self.step_of(migration), BTreeSet::new());
-        if migration.next.is_none() && !lineage.unsaved.samples.is_empty() {
-            lineage.unsaved.saved_by = Some(migration.name.clone());
-        }
         for (row, _) in next_of(evaluation, self.name, &mut migration.next)? {
             // The step may have changed this row when it had the one before.
             if let Some(value) = evaluation.get(&row)? {
@@ -200,17 +197,11 @@ impl Definition {
                     })
                 })?;
                 migration.rows += 1;
-                if lineage.unsaved.saved_by.is_some() && !self.is_saved(evaluation, &row) {
-                    lineage.unsaved.saved_by = None;
-                }
             }
         }
         migration.is_done = migration.next.is_none();
         if migration.is_done {
             lineage.rehearsed = RowKinds::default();
-            if lineage.unsaved.saved_by.as_ref() == Some(&migration.name) {
-                lineage.unsaved = Unsaved::default();
-            }
         }
         if state.migrations.iter().all(|migration| migration.is_done) {
             lineage.taken.clear();

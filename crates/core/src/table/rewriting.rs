@@ -161,10 +161,6 @@ impl<'t> AnyTable<'t> {
         if is_same_row(stored, &base) {
             return Ok(Default::default());
         }
-        // A row from before the type gained an `Option` has nothing that the type does not know.
-        if codec::follows(Rules::Level7) && codec::takes_shortcuts() && codec::only_lacks_nones(stored, &base) {
-            return Ok(Default::default());
-        }
         let new = match after {
             Some(after) => codec::encode_like(after, &annexed)?,
             None => base.clone(),

@@ -101,19 +101,6 @@ pub(super) struct Lineage {
     pub(super) has_unchecked_keys: bool,
     /// Empty unless a build or a migration is under way.
     pub(super) rehearsed: RowKinds,
-    pub(super) unsaved: Unsaved,
-}
-
-/// The rows that were not saved since their type has [gained fields](super::added_fields).
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(super) struct Unsaved {
-    /// The fields that they may lack, for errors.
-    pub(super) fields: BTreeSet<String>,
-    /// Samples of the types that wrote them, each as it is stored and as a save would store it.
-    pub(super) samples: Vec<(Value, Value)>,
-    /// The migration under way, as long as it has left no such row behind.
-    pub(super) saved_by: Option<String>,
 }
 
 /// The hash of the outline of a table's row type.
@@ -154,9 +141,6 @@ impl Serialize for Lineage {
             fields.serialize_field("variants", &self.variants)?;
             fields.serialize_field("has_unchecked_keys", &self.has_unchecked_keys)?;
             fields.serialize_field("rehearsed", &self.rehearsed)?;
-        }
-        if self.unsaved != Unsaved::default() {
-            fields.serialize_field("unsaved", &self.unsaved)?;
         }
         fields.end()
     }

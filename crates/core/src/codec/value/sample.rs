@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::de::value::{Error, StrDeserializer, UnitDeserializer};
+use serde::de::value::{Error, StrDeserializer};
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, Error as _, MapAccess, SeqAccess, VariantAccess,
     Visitor,
@@ -67,19 +67,8 @@ pub fn outline_of<T: DeserializeOwned>() -> u64 {
 
 /// Has a type `read` values until it has shown all its variants.
 pub(super) fn explore(numbers: Numbers, read: &mut dyn FnMut(&mut Sampler) -> Result<(), Error>) -> Outline {
-    explore_without(numbers, &[], read)
-}
-
-/// The same, but the fields with the names `unset` are `None`, and the outline is that of a type
-/// without them. Aliases shift the positions of fields, so the outline may then be that of no type.
-pub(super) fn explore_without(
-    numbers: Numbers,
-    unset: &[String],
-    read: &mut dyn FnMut(&mut Sampler) -> Result<(), Error>,
-) -> Outline {
     let mut sampler = Sampler {
         numbers,
-        unset: unset.to_vec(),
         ..Sampler::default()
     };
     let mut has_sample = false;
@@ -123,8 +112,6 @@ pub(super) struct Sampler {
     /// After a failure numbers are small, and each further one brings another text.
     failures: usize,
     numbers: Numbers,
-    /// See [`explore_without`].
-    unset: Vec<String>,
     depth: usize,
     parts: usize,
     outline: Outline,
@@ -135,10 +122,6 @@ impl Sampler {
         self.outline.hash = words
             .iter()
             .fold(self.outline.hash, |hash, word| xxh3_64_with_seed(word.as_bytes(), hash));
-    }
-
-    fn is_unset(&self, field: &str) -> bool {
-        self.unset.iter().any(|name| name == field)
     }
 
     fn has_room(&self) -> bool {
@@ -277,12 +260,8 @@ impl<'de> Deserializer<'de> for &mut Sampler {
         fields: Names,
         visitor: V,
     ) -> Result<V::Value, Error> {
-        for field in fields {
-            if !self.is_unset(field) {
-                self.note(&[field]);
-            }
-        }
-        self.within(|sampler| visitor.visit_seq(sampler.parts(fields.len(), fields)))
+        self.note(fields);
+        self.deserialize_tuple(fields.len(), visitor)
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
@@ -301,8 +280,7 @@ impl<'de> Deserializer<'de> for &mut Sampler {
     serde::forward_to_deserialize_any! { identifier ignored_any }
 }
 
-/// The parts that are left of a container, which for a struct are the last of `names`. Or a
-/// variant: the first of `names`.
+/// The parts that are left of a container, or a variant: the first of `names`.
 struct Parts<'a> {
     sampler: &'a mut Sampler,
     left: usize,
@@ -317,11 +295,6 @@ impl<'de> SeqAccess<'de> for Parts<'_> {
             return Ok(None);
         };
         self.left = left;
-        let field = self.names.iter().nth_back(left);
-        if field.is_some_and(|field| self.sampler.is_unset(field)) {
-            // An option reads this as `None`.
-            return seed.deserialize(UnitDeserializer::new()).map(Some);
-        }
         seed.deserialize(&mut *self.sampler).map(Some)
     }
 }

@@ -18,6 +18,9 @@ use plimsoll_core::time::{Hlc, Timestamp};
 /// in place.
 const KEY_BYTES: u64 = 64;
 
+/// The estimated size of a key in an order that is kept, whose nodes are about half full.
+const ORDERED_KEY_BYTES: u64 = 64;
+
 /// How many keys a walk in their order touches at once.
 const TOUCHED_AT_ONCE: usize = 32;
 
@@ -214,6 +217,14 @@ impl Layer {
         self.keys_bytes + self.arena.bytes() as u64
     }
 
+    /// About how many bytes the order of the keys takes beside that.
+    pub(super) fn order_bytes(&self) -> u64 {
+        match self.order {
+            Order::Made(_) => 0,
+            Order::Kept { .. } => ORDERED_KEY_BYTES * self.keys() as u64,
+        }
+    }
+
     /// The number of versions that were put here.
     pub(super) fn versions(&self) -> u64 {
         self.versions
@@ -253,8 +264,10 @@ mod tests {
         assert_eq!(layer.scan(&all, at(4)).count(), 0);
         layer.put(&"c".into(), at(8), None);
         assert!(matches!(layer.order, Order::Made(_)));
+        assert_eq!(layer.order_bytes(), 0);
         assert_eq!(layer.scan(&all, at(5)).count(), 1);
         layer.put(&"d".into(), at(9), None);
         assert!(matches!(layer.order, Order::Kept { .. }));
+        assert_eq!(layer.order_bytes(), 4 * ORDERED_KEY_BYTES);
     }
 }

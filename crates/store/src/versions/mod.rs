@@ -226,7 +226,7 @@ impl DiskVersions {
 
     /// About how much memory the versions take that were put since the last flush began.
     pub fn unflushed_memory_bytes(&self) -> u64 {
-        self.active.memory_bytes()
+        self.active.memory_bytes() + self.active.order_bytes()
     }
 
     /// About how many unflushed bytes will soon be garbage.

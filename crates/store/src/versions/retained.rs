@@ -21,6 +21,10 @@ const BYTES_OF_ANY: u64 = 64 << 20;
 /// Keeping a version saves about the same work whatever its size, so larger ones get a quarter.
 const SMALL_BYTES: u64 = 256;
 
+/// A smaller layer is dropped as soon as it is flushed, which takes less than a millisecond. With
+/// many groups, each would otherwise hold its last layer until its own next flush.
+const DROPPED_AT_ONCE_BYTES: u64 = 2 << 20;
+
 /// The keys of a layer that have covered versions. The newest versions of all keys are on disk.
 #[derive(Debug)]
 struct Retained {
@@ -101,9 +105,13 @@ impl RetainedLayers {
             .map(|retained| &retained.versions)
     }
 
-    /// Takes a layer that was flushed, to be dropped later. The next layer reuses the buffers of a
-    /// hot one, because an allocator holds on to many freed buffers of slightly different sizes.
+    /// Takes a layer that was flushed. A large one is dropped later, and if it is hot the next
+    /// layer reuses its buffers, because an allocator holds on to many freed buffers of slightly
+    /// different sizes.
     pub(super) fn discard(&mut self, mut layer: Layer) {
+        if layer.memory_bytes() < DROPPED_AT_ONCE_BYTES {
+            return;
+        }
         self.spare = layer.is_hot().then(|| layer.take_buffers());
         self.discarded.layers.push(layer);
     }

@@ -33,6 +33,9 @@ const STUCK: Duration = Duration::from_secs(1);
 /// How many inputs, and how many calls, a turn takes in at most.
 const INPUTS_AT_ONCE: usize = 256;
 
+/// For how many effects a turn leaves room. After a stall one step can have megabytes of them.
+const EFFECTS_ROOM_MAX: usize = 1_024;
+
 /// Where inputs come from.
 pub(super) struct Inlets {
     pub(super) events: Receiver<Event>,
@@ -102,6 +105,7 @@ impl<T: Transport> Replica<T> {
         }
         self.engine.write_out(&mut self.effects);
         self.carry_out();
+        self.effects.shrink_to(EFFECTS_ROOM_MAX);
 
         if self.has_halted {
             return Poll::Ready(());

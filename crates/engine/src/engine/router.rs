@@ -51,6 +51,9 @@ use plimsoll_protocol::host::{self, Host, HostEffects, HostInput, News, Restart}
 use plimsoll_protocol::node::{Node, Standing};
 use plimsoll_protocol::{self as protocol, Change, Query, ReadMode, Reply};
 
+/// For how many tasks a step leaves room. After a stall one step can have megabytes of them.
+const TASKS_ROOM_MAX: usize = 1_024;
+
 /// Drives one process.
 #[derive(Debug)]
 pub struct Engine<C> {
@@ -568,7 +571,10 @@ impl<C: Caller> Engine<C> {
         }
         self.callers.prices.costly.clear();
         self.cx.send_notices(step.now, step.effects);
-        self.hand_out(step, out.tasks.drain(..));
+        if !out.tasks.is_empty() {
+            self.hand_out(step, out.tasks.drain(..));
+            out.tasks.shrink_to(TASKS_ROOM_MAX);
+        }
         for read in out.gathered.drain(..) {
             let (cx, request) = (&mut self.cx, read.request);
             let read = (self.callers.take(request), read);

@@ -356,11 +356,11 @@ fn of_hosts() -> impl Strategy<Value = HostMessage> {
                 receiver,
                 records: vec![timestamp],
             },
-            HostMessage::Fetch(giver, id, Box::new(Query::keys(keys.clone()))),
+            HostMessage::Fetch(giver, id, Arc::new(Query::keys(keys.clone()))),
             HostMessage::Read {
                 group: giver,
                 id,
-                query: Box::new(Query::keys(keys)),
+                query: Arc::new(Query::keys(keys)),
             },
             HostMessage::Found {
                 group: giver,

@@ -425,7 +425,7 @@ pub enum HostMessage {
         /// The read and its snapshot.
         id: ReadId,
         /// What to read. It may name keys of other groups.
-        query: Box<Query>,
+        query: Arc<Query>,
     },
     /// The answer to a read.
     Found {
@@ -468,7 +468,7 @@ pub enum HostMessage {
     Stopped(Timestamp, Vec<GroupId>),
     /// A [read](HostMessage::Read) for a dry run. Its answer includes expired rows, which the
     /// maintenance of tables sees.
-    Fetch(GroupId, ReadId, Box<Query>),
+    Fetch(GroupId, ReadId, Arc<Query>),
     /// "My replica of this group has this shortage, or none any more." The receiver's driver takes
     /// it out of the frame, and hands it to [`Host::on_notice`](super::host::Host::on_notice).
     Shortage(GroupId, Option<Shortage>),

@@ -182,7 +182,7 @@ pub enum Task {
         /// The read and its snapshot.
         id: ReadId,
         /// What to read.
-        query: Query,
+        query: Arc<Query>,
         /// Rows that have expired by this time are left out.
         live_at: Option<Hlc>,
     },
@@ -365,7 +365,7 @@ pub enum Question<C> {
         /// The read and its snapshot.
         id: ReadId,
         /// What to read.
-        query: Query,
+        query: Arc<Query>,
         /// Rows that have expired by this time are left out.
         live_at: Option<Hlc>,
     },

@@ -163,10 +163,12 @@ impl Step<'_> {
                 settlements.into_iter().for_each(|settlement| self.on_ended(settlement));
             }
             HostMessage::Read { group, id, query } if id.front == from && speaks_for(GroupId::ROOT) && holds(group) => {
-                self.on_asked(group, id, Task::Read(id, *query));
+                let query = self.host.reading.shared(query);
+                self.on_asked(group, id, Task::Read(id, query));
             }
             HostMessage::Fetch(group, id, query) if id.front == from && speaks_for(GroupId::ROOT) && holds(group) => {
-                self.on_asked(group, id, Task::Fetch(id, *query));
+                let query = self.host.reading.shared(query);
+                self.on_asked(group, id, Task::Fetch(id, query));
             }
             HostMessage::Found { group, id, values } if speaks_for(group) => self.on_found(group, id, values),
             HostMessage::Stranded { group, epoch } if speaks_for(GroupId::ROOT) && holds(group) => {

@@ -5,7 +5,7 @@
 //! each group, which answers as soon as no record that waits may write what is read.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use super::super::message::{HostMessage, ReadId};
 use super::super::{Effect, Input, Query, ReadMode, Refusal};
@@ -15,7 +15,7 @@ use crate::node::check_size;
 use plimsoll_core::codec;
 use plimsoll_core::groups::{GroupSet, Layout, Unread, Values};
 use plimsoll_core::id::{GroupId, NodeId, RequestId};
-use plimsoll_core::key::Value;
+use plimsoll_core::key::{Key, Value};
 use plimsoll_core::limits::{CONTRIBUTION_BYTES_MAX, READS_WAITING_MAX, VERSION_RETENTION};
 use plimsoll_core::time::{Hlc, Monotonic};
 
@@ -32,6 +32,8 @@ pub(super) struct Reading {
     pub(super) placed: BTreeMap<(Hlc, RequestId), Read>,
     /// Those that fronts ask of each group here, and whose snapshots are not final in it yet.
     asked: BTreeMap<GroupId, BTreeMap<ReadId, Task>>,
+    /// The last large query that a front has asked, as long as a group works on it.
+    last_large: Weak<Query>,
     /// Whether a read has been placed, or a group has evaluated, since `placed` was looked through.
     pub(super) has_news: bool,
     /// The clock's ceiling when this run began. It tells runs apart even where they are not
@@ -69,6 +71,19 @@ impl Reading {
             began: ceiling,
             ..Self::default()
         }
+    }
+
+    /// Returns an equal query that is already here, or else this one. A front sends its query once
+    /// for each group, and a node that holds many of them should not keep as many copies.
+    pub(super) fn shared(&mut self, query: Arc<Query>) -> Arc<Query> {
+        if query.parts() * size_of::<Key>() < LARGE_BYTES {
+            return query;
+        }
+        if let Some(last) = self.last_large.upgrade().filter(|last| *last == query) {
+            return last;
+        }
+        self.last_large = Arc::downgrade(&query);
+        query
     }
 
     /// Drops what fronts have asked of a replica that is gone. They ask another member.
@@ -276,10 +291,12 @@ impl Step<'_> {
         read.groups.iter().for_each(|group| self.rouse(group));
         let (id, profile) = (self.read_id(at, request), self.root.profile());
         let mut patience = profile.retransmit_min;
+        // Each group gets the whole query, because the size of its page follows from it.
+        let whole = Arc::new(read.query.clone());
         for group in read.groups.iter() {
             let asked = self.member_to_ask(group, read.attempts);
             patience = patience.max(profile.retransmit_min + self.root.one_way(asked) * 2);
-            let query = Box::new(read.query.clone());
+            let query = Arc::clone(&whole);
             let message = match read.is_for_dry_run {
                 true => HostMessage::Fetch(group, id, query),
                 false => HostMessage::Read { group, id, query },

@@ -1,6 +1,7 @@
 //! What a host and its driver hand each other, besides the inputs and effects of a node.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::super::message::ReadId;
 use super::super::node::Node;
@@ -90,7 +91,7 @@ pub enum Task {
     /// or below a bound up to which the executor has all records.
     Answer((NodeId, GroupId), Vec<Timestamp>),
     /// Return [`News::Found`]. The executor has all records up to the snapshot.
-    Read(ReadId, Query),
+    Read(ReadId, Arc<Query>),
     /// An effect of the group's node that concerns catching up or a quarantine. [`Effect::Restore`]
     /// also drops the batches that are out.
     Node(Effect),
@@ -111,7 +112,7 @@ pub enum Task {
     /// Delete the replica durably, and return [`News::Deleted`].
     Delete,
     /// Like [`Task::Read`], with the rows that have expired.
-    Fetch(ReadId, Query),
+    Fetch(ReadId, Arc<Query>),
 }
 
 /// What the executor of one group reports.

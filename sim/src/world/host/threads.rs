@@ -63,9 +63,8 @@ impl Host {
                 machines.backlogs[self.machine].unflushed += load.records as u64;
                 load.records + load.received + load.reads.div_ceil(KEYS_PER_ITEM)
             }
-            Task::Question(Question::Read { query, .. } | Question::Part { query, .. }) => {
-                query.keys.len() / KEYS_PER_ITEM + query.ranges.len()
-            }
+            Task::Question(Question::Read { query, .. }) => query.keys.len() / KEYS_PER_ITEM + query.ranges.len(),
+            Task::Question(Question::Part { query, .. }) => query.keys.len() / KEYS_PER_ITEM + query.ranges.len(),
             Task::Work(Work::Resume) => 0,
             Task::Work(_) | Task::Question(_) => 1,
         };

@@ -185,9 +185,11 @@ impl Host {
         self.executor.begin(issued_us);
         let prices = &outside.prices;
         match &mut task {
-            Task::Question(Question::Read { query, .. } | Question::Part { query, .. }) => {
-                let reads = query.keys.len() + query.ranges.len();
-                self.executor.work(reads as u64 * prices.read);
+            Task::Question(Question::Read { query, .. }) => {
+                self.executor.work(query.parts() as u64 * prices.read);
+            }
+            Task::Question(Question::Part { query, .. }) => {
+                self.executor.work(query.parts() as u64 * prices.read);
             }
             Task::Question(Question::DryRun { .. } | Question::Trial(..)) => {
                 self.executor.work(prices.evaluation);

@@ -52,7 +52,7 @@ pub(super) struct Replica<S> {
     held: Held,
     is_quarantined: bool,
     /// Reads that wait for a record, each with the time by which its rows must not have expired.
-    reads: BTreeMap<ReadId, (Query, Option<Hlc>)>,
+    reads: BTreeMap<ReadId, (Arc<Query>, Option<Hlc>)>,
     /// What the engine has not been told yet.
     pub(super) news: Vec<News>,
     pub(super) prices: Prices,
@@ -417,7 +417,8 @@ impl<S: ReplicaState> Replica<S> {
         let (applied, evaluated) = (state.executor().applied().hlc, state.evaluated());
         drop(state);
         let is_planted = root.layout().is_some_and(|all| all.is_planted(GroupBug::OwnBounds));
-        let is_settled = |id: &ReadId, (query, _): &mut _| root.pipeline().is_settled(group, query, id.at);
+        let is_settled =
+            |id: &ReadId, (query, _): &mut (Arc<Query>, _)| root.pipeline().is_settled(group, query, id.at);
         for (id, (query, live_at)) in self.reads.extract_if(.., is_settled) {
             let at = if is_planted { id.at.max(evaluated) } else { id.at };
             let read = || part_of(root, (group, at), &query, Pager::of_groups(&query, live_at));

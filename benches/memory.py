@@ -3,6 +3,7 @@
 
     benches/memory.py target/release/plimsoll
     benches/memory.py target/release/plimsoll --loads overwrites --seconds 1200
+    benches/memory.py target/release/plimsoll --loads overload --groups 12 --budget-mib 128
 
 It needs Linux and about 10 GB of disk, and fails if the peak of a node exceeds the budget.
 """
@@ -19,9 +20,10 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-LOADS = ["overwrites", "dead-peer", "data", "scans"]
+LOADS = ["overwrites", "dead-peer", "data", "scans", "overload"]
 NODES = [1, 2, 3]
 VALUE_BYTES = 10_000
+OVERLOAD_CLIENTS = 2_560
 
 
 class Cluster:
@@ -42,9 +44,9 @@ class Cluster:
         command = [self.program, *arguments.split()]
         return subprocess.Popen(command, cwd=self.folder, env=self.environment, stdin=stdin, stdout=subprocess.DEVNULL)
 
-    def begin(self) -> None:
+    def begin(self, groups: int) -> None:
         self.spawn("certs all --nodes 3 --out credentials").wait()
-        self.spawn("init --nodes 3 --out .").wait()
+        self.spawn("init --nodes 3 --out ." + (f" --groups {groups}" if groups > 1 else "")).wait()
         for node in NODES:
             self.serve(node)
         self.until_ready()
@@ -117,6 +119,13 @@ class Cluster:
         export.wait()
         self.report(f"scans, {read >> 20} MiB")
 
+    def overload(self, seconds: int) -> None:
+        """Makes small transfers with far more callers than the nodes need, and reads all accounts."""
+        bench = f"bench --cluster credentials/client --clients {OVERLOAD_CLIENTS} --seconds {seconds} --deadline 60"
+        if self.spawn(f"{bench} --node {self.environment['PLIMSOLL_NODES']}").wait() != 0:
+            sys.exit("the bench has failed")
+        self.report("overload")
+
     def run(self, load: str, seconds: int) -> None:
         if load == "dead-peer":
             dead = self.nodes.pop(3)
@@ -124,6 +133,8 @@ class Cluster:
             dead.wait()
         if load == "scans":
             self.scan(seconds)
+        elif load == "overload":
+            self.overload(seconds)
         elif load == "data":
             rows = 10 * (self.budget_mib << 20) // VALUE_BYTES
             self.write(load, rows, rows, 100_000)
@@ -141,12 +152,13 @@ def main() -> None:
     parser.add_argument("--loads", nargs="+", choices=LOADS, default=LOADS)
     parser.add_argument("--seconds", type=int, default=60, help="of each load but `data`")
     parser.add_argument("--budget-mib", type=int, default=256)
+    parser.add_argument("--groups", type=int, default=1)
     parser.add_argument("--port", type=int, default=7600)
     arguments = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder:
         cluster = Cluster(arguments.program, Path(folder), arguments.budget_mib, arguments.port)
         try:
-            cluster.begin()
+            cluster.begin(arguments.groups)
             for load in arguments.loads:
                 cluster.run(load, arguments.seconds)
         finally:

@@ -42,6 +42,10 @@ fn registry() -> Arc<Registry> {
 
 /// Records under so many different ids. Three coordinators have one at each time.
 fn batch<T: Thunk>(thunk: &T, ids: u64) -> Arc<Batch> {
+    batch_of(RECORDS, thunk, ids)
+}
+
+fn batch_of<T: Thunk>(count: u64, thunk: &T, ids: u64) -> Arc<Batch> {
     const START_MS: u64 = 1_800_000_000_000;
     let (registry, arguments) = (registry(), client::arguments(thunk).unwrap());
     let record = |number: u64| {
@@ -54,8 +58,8 @@ fn batch<T: Thunk>(thunk: &T, ids: u64) -> Arc<Batch> {
         (Timestamp { hlc, node }, Arc::new(Record { hlc, transaction }))
     };
     let (records, upto) = (
-        (0..RECORDS).map(record).collect(),
-        Hlc::from_unix_millis(START_MS + RECORDS),
+        (0..count).map(record).collect(),
+        Hlc::from_unix_millis(START_MS + count),
     );
     Arc::new(Batch { records, upto })
 }
@@ -136,6 +140,31 @@ fn a_replica_flushes_what_it_has_applied_while_a_record_waits_for_a_dead_group()
         }
     }
     assert_eq!(worker.states().last().unwrap().1.flushed(), below);
+}
+
+#[test]
+fn small_records_that_are_kept_for_a_dump_stay_within_their_share_of_the_budget() {
+    const COUNT: u64 = 15_000;
+    let kept_within = |budget: Budget| {
+        let mut worker = worker(&SimulatedDisk::new(1), registry()).within(budget);
+        let batch = batch_of(COUNT, &amplify(0, 0), COUNT);
+        let records = Vec::from_iter(batch.records.iter().map(|(_, record)| Arc::downgrade(record)));
+        let upto = batch.upto;
+        let mut queue = VecDeque::from([evaluation_of(batch)]);
+        while let Some(work) = queue.pop_front() {
+            let mut done = Vec::<Done<()>>::new();
+            worker.run(work, &mut done).unwrap();
+            worker.run_deferred(&mut done);
+            done.into_iter().for_each(|done| answer_slowly(done, &mut queue));
+        }
+        assert_eq!(worker.state().evaluated(), upto);
+        records.iter().filter(|record| record.strong_count() > 0).count()
+    };
+    assert_eq!(kept_within(Budget::default()), COUNT as usize);
+    let kept = kept_within(Budget::new(MEMORY_BYTES_MIN));
+    assert!(kept > 2_000, "only {kept} records are kept");
+    let bytes = kept * size_of::<Record>();
+    assert!(bytes < MEMORY_BYTES_MIN / 64, "{kept} records are kept");
 }
 
 #[test]

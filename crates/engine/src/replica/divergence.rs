@@ -27,6 +27,10 @@ const RECENT_BYTES_MAX: usize = 8 << 20;
 /// Records that are kept for a dump.
 const RECENT_RECORDS_MAX: usize = 65_536;
 
+/// What a kept record takes in memory beside its weight: its fields, its placement, the smallest
+/// allocations for its keys, and its entry here. For a small record that is most of its memory.
+const RECORD_OVERHEAD_BYTES: usize = 384;
+
 /// Digest intervals for which records are kept. Rows with digests travel with every frame, so a
 /// replica hears from a majority in far less time.
 const RECENT_INTERVALS: u32 = 16;
@@ -43,8 +47,25 @@ pub struct Recent {
     /// Each with its weight, so that an old record need not be loaded to weigh it.
     records: VecDeque<(Timestamp, Arc<Record>, usize)>,
     bytes: usize,
-    /// How many replicas of the process share the limit in bytes.
-    pub(crate) shared_by: usize,
+    pub(crate) share: RecentShare,
+}
+
+/// How much of the kept records of a process one replica may have.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RecentShare {
+    /// The memory of the records of all replicas.
+    pub(crate) memory_bytes: usize,
+    /// How many replicas share the limits in bytes.
+    pub(crate) replicas: usize,
+}
+
+impl Default for RecentShare {
+    fn default() -> Self {
+        Self {
+            memory_bytes: usize::MAX,
+            replicas: 1,
+        }
+    }
 }
 
 impl Recent {
@@ -59,10 +80,14 @@ impl Recent {
                 self.records.push_back((*timestamp, Arc::clone(record), weight));
             }
         }
-        let bytes_max = RECENT_BYTES_MAX / self.shared_by.max(1);
+        let bytes_max = RECENT_BYTES_MAX / self.share.replicas;
+        let memory_bytes_max = self.share.memory_bytes / self.share.replicas;
         let oldest = upto.minus(DIGEST_INTERVAL * RECENT_INTERVALS);
         while let Some((timestamp, _, weight)) = self.records.front()
-            && (timestamp.hlc < oldest || self.bytes > bytes_max || self.records.len() > RECENT_RECORDS_MAX)
+            && (timestamp.hlc < oldest
+                || self.bytes > bytes_max
+                || self.records.len() > RECENT_RECORDS_MAX
+                || self.bytes + self.records.len() * RECORD_OVERHEAD_BYTES > memory_bytes_max)
         {
             self.bytes -= weight;
             self.records.pop_front();

@@ -28,6 +28,7 @@ mod state;
 pub use acquaintances::Acquaintances;
 pub use deployed::{Deployed, skipping, unjournalled};
 pub use divergence::Recent;
+pub(crate) use divergence::RecentShare;
 pub use format::Format;
 pub use genesis::Genesis;
 pub use identity::Identity;

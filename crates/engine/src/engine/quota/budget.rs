@@ -6,8 +6,8 @@
 use crate::replica::StateOptions;
 use plimsoll_core::handoff::PIECES_IN_FLIGHT;
 use plimsoll_core::limits::{
-    AHEAD_BYTES_MAX, ANSWERS_BYTES_MAX, CHANGES_RECENT_BYTES_MAX, CONTRIBUTIONS_WAITING_BYTES_MAX, PAGE_BYTES_MAX,
-    REMEMBERED_BYTES_MAX,
+    AHEAD_BYTES_MAX, ANSWERS_BYTES_MAX, CHANGES_RECENT_BYTES_MAX, CONTRIBUTIONS_WAITING_BYTES_MAX, MEMORY_BYTES_MIN,
+    PAGE_BYTES_MAX, REMEMBERED_BYTES_MAX,
 };
 
 /// About what a process takes without any data. It comes out of the cache's share.
@@ -104,6 +104,12 @@ impl Budget {
     /// its peers keep on top of its own, so the share is small.
     pub(crate) fn records_bytes(self) -> usize {
         self.0 / 16
+    }
+
+    /// Evaluated records that are kept for the dump of a divergence. Only simulations have budgets
+    /// below the minimum, and they need their dumps.
+    pub(crate) fn dump_bytes(self) -> usize {
+        self.0.max(MEMORY_BYTES_MIN) / 64
     }
 
     /// The last changes, for watches, of one of so many groups.

@@ -10,7 +10,7 @@ use super::credit::Credit;
 use super::replica::Replica;
 use crate::engine::messages::{Pressure, Report};
 use crate::engine::quota::budget::Budget;
-use crate::replica::ReplicaState;
+use crate::replica::{RecentShare, ReplicaState};
 use plimsoll_core::id::GroupId;
 use plimsoll_core::time::Hlc;
 use plimsoll_store::Space;
@@ -78,7 +78,10 @@ impl<S: ReplicaState> Worker<S> {
                 .read()
                 .executor()
                 .limit_changes(self.gauge.budget.changes_bytes(owners));
-            replica.recent.shared_by = owners;
+            replica.recent.share = RecentShare {
+                memory_bytes: self.gauge.budget.dump_bytes(),
+                replicas: owners,
+            };
             if let Some(stores) = self.stores.as_ref().filter(|_| replica.shared.id != GroupId::ROOT) {
                 stores.divide(&mut replica.shared.write(), owners);
             }

@@ -180,6 +180,7 @@ impl<S: ReplicaState> Replica<S> {
                 pipeline.notes().lift_quarantine(group);
                 let before = std::mem::replace(self, Self::start(self.node, shared));
                 (self.news, self.flush_begun) = (before.news, before.flush_begun);
+                self.recent.share = before.recent.share;
                 self.healing.question = before.healing.question + 1;
                 self.news.push(News::Node(Input::Restored { bound }));
             }

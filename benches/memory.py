@@ -44,7 +44,7 @@ class Cluster:
         command = [self.program, *arguments.split()]
         return subprocess.Popen(command, cwd=self.folder, env=self.environment, stdin=stdin, stdout=subprocess.DEVNULL)
 
-    def begin(self, groups: int) -> None:
+    def begin(self, groups: int = 1) -> None:
         self.spawn("certs all --nodes 3 --out credentials").wait()
         self.spawn("init --nodes 3 --out ." + (f" --groups {groups}" if groups > 1 else "")).wait()
         for node in NODES:

@@ -128,9 +128,16 @@ fn a_range_is_reopened_soon_if_the_node_that_has_closed_it_goes_deaf() {
         cut = [{}]",
         cuts.join(", ")
     );
-    let report = crate::simulate(&Scenario::parse("deaf.toml", &text, &[]).unwrap(), 1).report;
+    let finished = crate::simulate(&Scenario::parse("deaf.toml", &text, &[]).unwrap(), 1);
+    let report = &finished.report;
     assert!(
         report.violations.is_empty() && report.faults["late-rule"] > 1,
         "{report:#?}"
     );
+    // One epoch closes the range, one removes the deaf node, and one reopens the range.
+    let soon = finished
+        .epochs_us
+        .iter()
+        .filter(|at_us| (5_000_000..10_000_000).contains(*at_us));
+    assert!(soon.count() >= 3, "{:?}", finished.epochs_us);
 }

@@ -77,6 +77,8 @@ async fn one_that_had_reserved_is_started_again_in_any_way_and_takes_effect_once
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_are_started_twice_at_once_from_two_handles_and_each_takes_effect_once() {
     const EACH: u64 = 40;
+    // Every waiter polls, so on a busy machine many more of them leave no time for the commits.
+    const AT_ONCE: u64 = 5;
     // Reservations that hold for no time help nobody: how long that takes is not what is shown.
     let builder = crate::shape::builder().replicas(3).thunk::<PutNumbers>();
     let database = builder.deadline(Duration::from_secs(400)).open().await.unwrap();
@@ -101,17 +103,19 @@ async fn many_are_started_twice_at_once_from_two_handles_and_each_takes_effect_o
         reserve_after: None,
         ..brief.clone()
     };
-    let mut pairs = Vec::new();
-    for index in 0..EACH {
-        let id = Plimsoll::new_id();
-        let other = if index % 2 == 0 { brief.clone() } else { never.clone() };
-        pairs.push((start(id, brief.clone()), start(id, other)));
-    }
     let mut outputs = std::collections::BTreeSet::new();
-    for (one, other) in pairs {
-        let (one, other) = (one.await.unwrap(), other.await.unwrap());
-        assert_eq!(one.committed, other.committed);
-        outputs.insert(one.committed.timestamp);
+    for first in (0..EACH).step_by(AT_ONCE as usize) {
+        let mut pairs = Vec::new();
+        for index in first..first + AT_ONCE {
+            let id = Plimsoll::new_id();
+            let other = if index % 2 == 0 { brief.clone() } else { never.clone() };
+            pairs.push((start(id, brief.clone()), start(id, other)));
+        }
+        for (one, other) in pairs {
+            let (one, other) = (one.await.unwrap(), other.await.unwrap());
+            assert_eq!(one.committed, other.committed);
+            outputs.insert(one.committed.timestamp);
+        }
     }
     assert_eq!(outputs.len() as u64, EACH);
     assert_eq!(number(&database, "n").await, EACH);

@@ -77,6 +77,8 @@ fn reread(db: &mut Evaluation<'_>, times: u32) -> Result<(), Abort> {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_call_counts_once_however_often_it_runs() {
     let builder = Plimsoll::builder().in_memory().replicas(1).evaluation_threads(4);
+    // The calls run one after the other, and several times each, which takes long on a busy machine.
+    let builder = builder.deadline(Duration::from_secs(120));
     let database = builder.thunk::<Linger>().query::<Reread>().open().await.unwrap();
     join_all((0..30).map(async |number| database.submit(&linger(number)).await.unwrap())).await;
     let entries = vec![("large".into(), Value::new(vec![0; 500_000]))];

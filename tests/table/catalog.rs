@@ -337,6 +337,28 @@ fn peep(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
     Order::load(tx, 7).map(drop)
 }
 
+#[thunk(reads("another"))]
+fn peep_at_namesake(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
+    Table::<u64, u8>::new("namesakes").get(tx, 7).map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_in_an_error_is_not_read_with_the_type_of_another_database() {
+    let open = async |table: Definition| builder().thunk::<PeepAtNamesake>().table(table).open().await.unwrap();
+    let database = open(Table::<u64, u8>::new("namesakes").into()).await;
+    let error = database.submit(&peep_at_namesake()).await.unwrap_err();
+    database.shutdown().await;
+    assert!(error.to_string().contains("the key namesakes[7],"), "{error}");
+
+    // No key of the first table is a key of this one.
+    open(Table::<(), u8>::new("namesakes").into()).await.shutdown().await;
+    assert!(error.to_string().contains("the key namesakes[7],"), "{error}");
+
+    // This one would take the key for a negative number.
+    open(Table::<i64, u8>::new("namesakes").into()).await.shutdown().await;
+    assert!(!error.to_string().contains("namesakes["), "{error}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_derived_row_keeps_the_indexes_that_its_fields_declare() {
     let database = builder()

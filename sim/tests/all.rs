@@ -17,6 +17,7 @@ mod files;
 mod found;
 mod groups;
 mod healing;
+mod held;
 mod kit;
 mod kit_seats;
 mod kit_staged;

@@ -41,6 +41,7 @@ pub(crate) use map::is_of_map;
 pub(crate) use pager::Pager;
 pub use participant::Participant;
 pub(crate) use participant::{Case, Output, Partners, is_readable};
+pub(crate) use resolve::target_of;
 pub use resolve::{Known, Status};
 pub(crate) use schedule::Role;
 pub use schedule::{Schedule, Turn, merged};

@@ -78,6 +78,16 @@ impl Writes {
         std::mem::take(&mut self.entries)
     }
 
+    /// The written keys of `range`, and whether each has a value.
+    pub(super) fn keys_within(&mut self, range: &KeyRange) -> BTreeMap<Key, bool> {
+        if range.is_empty() {
+            return BTreeMap::new();
+        }
+        self.keep_in_order();
+        let written = self.within(range);
+        written.map(|(key, value)| (key.clone(), value.is_some())).collect()
+    }
+
     #[inline]
     fn keep_in_order(&mut self) {
         if let Some(hashed) = self.hashed.take() {

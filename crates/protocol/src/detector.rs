@@ -762,8 +762,8 @@ impl Detector {
             stay.remove(&self.own);
         }
         let may_return = |node: &&NodeId| self.may_return(liveness, **node, membership, now, profile);
-        // A suspended node may have restarted a moment ago, and then knows too little of the others'
-        // faults. So it leaves their return to the members that coordinate.
+        // A suspended node may have restarted a moment ago, and then knows too little of the
+        // others' faults. So it leaves their return to the members that coordinate.
         let defers_to_coordinators = self.seated.is_none()
             && self.is_suspended(self.own, membership, now)
             && stay.iter().any(|node| membership.is_member(*node));

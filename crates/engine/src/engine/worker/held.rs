@@ -142,8 +142,8 @@ impl Held {
         }
     }
 
-    /// Whether a database without groups needs no held result for this record, so that the chain can
-    /// go on behind it.
+    /// Whether a database without groups needs no held result for this record, so that the chain
+    /// can go on behind it.
     fn passes_over<V: Versions>(
         &mut self,
         executor: &SerialExecutor<V>,

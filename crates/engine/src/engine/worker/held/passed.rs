@@ -18,7 +18,7 @@ pub(super) struct Passed {
 }
 
 impl Passed {
-    /// Notes a record without a build. Returns `false` if it may change more than its footprint says.
+    /// Notes a record without a build. Returns `false` if it may change more than it declares.
     pub(super) fn add(&mut self, at: Timestamp, transaction: &Transaction) -> bool {
         let writes = &transaction.footprint.writes;
         let gives_order = |key: &Key| key.is_system() || restore::may_move_fence(key);

@@ -40,7 +40,7 @@ pub use leases::Lease;
 pub(crate) use map::is_of_map;
 pub(crate) use pager::Pager;
 pub use participant::Participant;
-pub(crate) use participant::{Case, Output, Partners, is_readable};
+pub(crate) use participant::{Case, Exchange, Output, Partners, as_seen_by, is_readable, read_in};
 pub(crate) use resolve::target_of;
 pub use resolve::{Known, Status};
 pub(crate) use schedule::Role;

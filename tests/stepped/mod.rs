@@ -63,11 +63,10 @@ impl Stepped {
         for table in self.tables.values() {
             registry.table(table.clone()).unwrap();
         }
-        self.evaluate(
-            registry.register::<T>().unwrap(),
-            ThunkId::of::<T>(),
-            encode_value(thunk).unwrap(),
-        )
+        if !registry.contains(&ThunkId::of::<T>()) {
+            registry.register::<T>().unwrap();
+        }
+        self.evaluate(&registry, ThunkId::of::<T>(), encode_value(thunk).unwrap())
     }
 
     /// Enters a table into the catalog, with the first batch of its build.

@@ -83,7 +83,7 @@ impl<C: Caller> GroupInquiries<C> {
                 map.all()
             }
             Inquiry::Changes(query) if !query.range.of_users().is_empty() => {
-                caller.sifted_groups(map).unwrap_or_else(|| map.owners(&query.range))
+                caller.sifted_groups(map).unwrap_or_else(|| map.scanned_by(&query.range))
             }
             // No group owns a range without keys, but the place of its watch must move on all the
             // same.

@@ -33,7 +33,9 @@ pub(crate) fn run(command: &impl Ask, thunks: &Registry) -> Result<Answer, Failu
 
 /// The same for a command that may write typed rows, for which this program needs no table.
 pub(crate) fn run_with_rows(command: &impl Ask, mut thunks: Registry) -> Result<Answer, Failure> {
-    thunks.add_put_rows().map_err(|error| Failure::Failed(error.to_string()))?;
+    thunks
+        .add_put_rows()
+        .map_err(|error| Failure::Failed(error.to_string()))?;
     run(command, &thunks)
 }
 

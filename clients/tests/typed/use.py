@@ -32,7 +32,7 @@ def right(db: Client) -> None:
     db.put_row("posts", ("py/..", 1), row)
     db.update_row("posts", ("py/..", 1), {"from": "cy"})
     written = next(db.scan(["cy", "py/.."], table="posts", index="posts.by-from"))[1]
-    assert written == {**row, "from": "cy"}
+    assert dict(written) == {**row, "from": "cy"}
     db.put_row("counts", "copy", next(db.scan(["py"], table="counts"))[1])
 
     try:

@@ -1,7 +1,7 @@
 //! The thunk through which tools write typed rows. It has the table's type read them, and saves
 //! them as a thunk of the program would, so indexes and all else that follows a row stay right.
 //!
-//! It runs the program's code, so only the active build evaluates it. Tests: `cli/tests/rows.rs`,
+//! It runs the program's code, so only the active build evaluates it. Tests: `cli/tests/rows/`,
 //! `http/tests/rows/`.
 
 use std::fmt;

@@ -183,7 +183,7 @@ impl<S: ReplicaState> RecentCalls<'_, S> {
             // A decree may skip a record after it was handed out with its thunk.
             Outcome::Aborted(Abort::Skipped) => Err(NotRunAgain::Skipped),
             Outcome::Aborted(Abort::TooWide { .. }) => Err(NotRunAgain::NoRun),
-            // Its run was abandoned, as at a key that it had not claimed. A later record has the id.
+            // Its run was abandoned, as at an unclaimed key. A later record has the id.
             Outcome::Aborted(abort) if abort.is_void() => Err(NotRunAgain::NoRun),
             _ => Ok(outcome),
         }

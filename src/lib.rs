@@ -223,15 +223,15 @@ pub mod schedule {
 /// [encoding of its key](trait@table::TableKey#encodings). A program can use raw keys beside
 /// tables, as long as they do not begin with a table's name and `00`.
 pub mod table {
-    #[doc(hidden)]
-    pub use plimsoll_core::table::{Derived, KeyEnums};
-    pub use plimsoll_core::table::{BrokenReference, Summand, Total, Totals};
     pub use plimsoll_core::table::history::{ChangeKind, RowChange};
+    pub use plimsoll_core::table::{BrokenReference, Summand, Total, Totals};
     pub use plimsoll_core::table::{
         ComponentOf, Cursor, Definition, Feed, FeedMark, Index, IndexEntries, IndexedTable, Indexes, Indexing,
         InvalidCursor, InvalidFeedMark, Iter, KeyError, Migration, Number, Page, PrefixBounds, PrefixOf, Row, RowError,
         StartOf, Table, TableKey, Taken,
     };
+    #[doc(hidden)]
+    pub use plimsoll_core::table::{Derived, KeyEnums};
 
     /// What the database knows of its registered tables. It is stored and replicated as rows of
     /// [`TABLES`](catalog::TABLES), which programs may read and watch.

@@ -132,7 +132,10 @@ impl Stepped {
     }
 
     fn evaluate(&mut self, registry: &Registry, thunk: ThunkId, arguments: Value) -> Result<(), String> {
-        let call = Submitted::new(thunk, arguments, Keys::Declared);
+        let call = match Order::is_given_by(&thunk) {
+            true => Submitted::bare(thunk, arguments),
+            false => Submitted::new(thunk, arguments, Keys::Declared),
+        };
         let mut record = admit_submitted(registry, Plimsoll::new_id(), call).unwrap();
         stamp_as_of(self.level, &mut record);
         // A real database does not go on with a build before it declares the table again.

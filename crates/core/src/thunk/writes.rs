@@ -3,6 +3,8 @@
 //! What a scan costs decides whether a transaction is too costly, so each way of scanning here is
 //! part of the record format: see [`Rules`].
 
+mod sorting;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
@@ -91,7 +93,8 @@ impl Writes {
     #[inline]
     fn keep_in_order(&mut self) {
         if let Some(hashed) = self.hashed.take() {
-            (self.entries, self.needs_order) = (hashed.into_iter().collect(), true);
+            self.entries = sorting::into_tree(Vec::from_iter(hashed));
+            self.needs_order = true;
         }
     }
 

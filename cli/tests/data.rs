@@ -459,10 +459,11 @@ async fn a_cluster_that_cannot_be_reached_is_told_of() {
     let cluster = one_node().await;
     let other = Cluster::new(1);
     let node = format!("1={}", cluster.address(1));
+    // The cause is known only after a handshake, which can take seconds on a loaded machine.
     let at = |folder: &str, more: &[&str]| {
         plimsoll(
             &[
-                &["get", "a", "--cluster", folder, "--node", &node, "--deadline", "1"],
+                &["get", "a", "--cluster", folder, "--node", &node, "--deadline", "10"],
                 more,
             ]
             .concat(),

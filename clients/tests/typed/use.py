@@ -33,7 +33,6 @@ def right(db: Client) -> None:
     db.update_row("posts", ("py/..", 1), {"from": "cy"})
     written = next(db.scan(["cy", "py/.."], table="posts", index="posts.by-from"))[1]
     assert dict(written) == {**row, "from": "cy"}
-    db.put_row("counts", "copy", next(db.scan(["py"], table="counts"))[1])
 
     try:
         db.call("forum.publish", {"room": "py", "from": "ann", "body": {"Text": "far too long"}})

@@ -14,7 +14,6 @@ mod stepped;
 mod arguments;
 mod attribute;
 mod cadence;
-mod captures;
 mod changes;
 mod checkpoint;
 mod clocks;

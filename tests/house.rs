@@ -27,7 +27,6 @@ const FLOORS: &[&[&str]] = &[
         "table",
         "schedule",
         "action",
-        "capture",
         "feed",
         "groups",
         "handoff",

@@ -83,7 +83,7 @@ pub(crate) struct RestoreArguments {
     access: Access,
 }
 
-pub(super) fn moment(text: &str) -> Result<Hlc, String> {
+fn moment(text: &str) -> Result<Hlc, String> {
     text.parse().or_else(|_| {
         let time = DateTime::parse_from_rfc3339(text)
             .ok()

@@ -5,7 +5,6 @@
 //! network and the executor hold the same ones.
 
 mod bytes;
-pub mod history;
 mod range;
 mod readable;
 mod string;

@@ -3,7 +3,6 @@
 mod action;
 mod arguments;
 mod hash;
-mod history;
 mod holder;
 mod indexes;
 mod key;
@@ -12,7 +11,6 @@ mod row;
 #[cfg(test)]
 mod tests;
 mod thunk;
-mod totals;
 
 use proc_macro::TokenStream;
 

@@ -1,5 +1,5 @@
 //! Searches that begin where the simulator's swarm was when an epoch ended.
-//! `sim/model/README.md` says how the files were made.
+//! `docs/internals/verification.md#starting-states` says how the files were made.
 
 use std::path::Path;
 

@@ -1,7 +1,6 @@
 //! The handle on a database, and its methods.
 
 pub(crate) mod actions;
-pub(crate) mod captures;
 pub(crate) mod catalog;
 pub(crate) mod consume;
 pub(crate) mod database;
@@ -10,7 +9,6 @@ pub(crate) mod error;
 mod feed;
 mod given_ids;
 mod groups;
-mod history;
 mod ids;
 mod internal;
 pub(super) mod key_types;
@@ -37,7 +35,6 @@ mod steered;
 mod subscribed;
 mod tables;
 mod together;
-mod totals;
 mod turns;
 pub(crate) mod watch;
 

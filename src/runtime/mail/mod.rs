@@ -4,6 +4,5 @@
 pub(crate) mod calls;
 pub(crate) mod code;
 pub(crate) mod inbox;
-pub(crate) mod panics;
 pub(crate) mod pool;
 pub(crate) mod transport;

@@ -60,9 +60,7 @@ impl Typing {
                 thunks: client.scope.thunks.clone(),
             })
         });
-        if client.is_some() || matches!(call.origin, CallOrigin::Direct) {
-            call.origin = CallOrigin::Relayed { client };
-        }
+        call.origin = CallOrigin::Relayed { client };
     }
 
     /// `signature` is `None` for a type that cannot be compared.

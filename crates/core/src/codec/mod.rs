@@ -12,10 +12,9 @@
 mod envelope;
 mod error;
 pub mod fields;
-pub mod notation;
 pub mod value;
 
-pub use envelope::{HEADER_BYTES, Header, Kind, decode, encode, encode_in_version};
+pub use envelope::{HEADER_BYTES, Header, Kind, decode, encode};
 pub use error::{DecodeError, EncodeError};
 #[cfg(test)]
 pub(crate) use value::annex::expiring;
@@ -41,7 +40,6 @@ pub(crate) use value::row::{decode_exactly, decode_row, draft_row, empty_row, en
 pub(crate) use value::sample::Numbers;
 pub(crate) use value::sample::Outline;
 pub use value::sample::outline_of;
-pub(crate) use value::scalar::{Fields, Scalar};
 pub use value::shortcuts::{takes_shortcuts, without_shortcuts};
 pub use value::{call, decode_strictly, decode_value, encode_trusted, encode_value, encode_value_within};
 

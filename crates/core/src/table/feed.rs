@@ -47,7 +47,6 @@ impl<K, V> Feed<K, V> {
             encode_own_key: table.encode_own_key,
             partition: table.partition,
             version: table.version,
-            history_s: table.history_s,
             older: table.older,
             types: PhantomData,
         };

@@ -8,6 +8,7 @@
 //! - [`feeds`]: keeping a copy of a table in another system
 //! - [`errors`]: what each error means, and what to do about it
 //! - [`groups`]: sharding, its guarantees and its costs
+//! - [`postgresql`]: what takes the place of SQL, and moving a service
 //!
 //! # Other pages
 //!
@@ -29,6 +30,7 @@ macro_rules! page {
         #[doc = "[errors]: crate::guide::errors"]
         #[doc = "[groups]: crate::guide::groups"]
         #[doc = "[reads]: crate::guide::reads"]
+        #[doc = "[postgresql]: crate::guide::postgresql"]
         #[doc = "[transactions]: crate::guide::transactions"]
         #[doc = "[testing]: crate::guide#other-pages"]
         #[doc = "[simulator]: crate::guide#other-pages"]
@@ -61,6 +63,7 @@ page! {
     feeds "../docs/guide/feeds.md"
     errors "../docs/guide/errors.md"
     groups "../docs/guide/groups.md"
+    postgresql "../docs/guide/postgresql.md"
 }
 
 /// The mistakes that [`errors`] describes, each with the error that it must produce.

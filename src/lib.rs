@@ -120,6 +120,7 @@
 //!   [`runtime::ReadError`], and [`guide::errors`]. [`limits`] lists every bound.
 //! - **Sharding**: [`guide::groups`].
 //! - **Testing** under simulated faults: the crate `plimsoll-sim`, and `docs/guide/testing.md`.
+//! - **Debugging** a call of the running database: [`explain`](Plimsoll::explain), and [`capture`].
 //! - **Deploying** new code by a rolling restart: [`deploy_plan`](Plimsoll::deploy_plan), and
 //!   `docs/operate/upgrading.md`.
 //!
@@ -150,6 +151,17 @@ pub use runtime::Plimsoll;
 pub mod action {
     pub use plimsoll_core::action::action;
     pub use plimsoll_core::action::{ACTIONS, Action, ActionError, ActionId, Failed, Pending, Run};
+}
+
+/// Captures, which repeat a transaction of a database without it: under a debugger, in a test, or
+/// with a fix.
+///
+/// [`Plimsoll::explain`] returns the [`Capture`](capture::Capture) of a recent transaction or of a
+/// panic, and [`Plimsoll::deploy_replay`] tries this program on the latest calls.
+/// `docs/guide/debugging.md` has examples.
+pub mod capture {
+    pub use crate::runtime::handle::captures::ExplainError;
+    pub use plimsoll_core::capture::{Capture, CaptureError, CapturedPanic, Replay, ReplayedCalls, Verdict};
 }
 
 /// Sharding: which group of nodes owns a key.
@@ -211,13 +223,15 @@ pub mod schedule {
 /// [encoding of its key](trait@table::TableKey#encodings). A program can use raw keys beside
 /// tables, as long as they do not begin with a table's name and `00`.
 pub mod table {
-    #[doc(hidden)]
-    pub use plimsoll_core::table::KeyEnums;
+    pub use plimsoll_core::table::history::{ChangeKind, RowChange};
+    pub use plimsoll_core::table::{BrokenReference, Summand, Total, Totals};
     pub use plimsoll_core::table::{
         ComponentOf, Cursor, Definition, Feed, FeedMark, Index, IndexEntries, IndexedTable, Indexes, Indexing,
-        InvalidCursor, InvalidFeedMark, KeyError, Migration, Number, Page, PrefixBounds, PrefixOf, Row, RowError,
-        Table, TableKey, Taken,
+        InvalidCursor, InvalidFeedMark, Iter, KeyError, Migration, Number, Page, PrefixBounds, PrefixOf, Row, RowError,
+        StartOf, Table, TableKey, Taken,
     };
+    #[doc(hidden)]
+    pub use plimsoll_core::table::{Derived, KeyEnums};
 
     /// What the database knows of its registered tables. It is stored and replicated as rows of
     /// [`TABLES`](catalog::TABLES), which programs may read and watch.

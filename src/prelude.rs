@@ -85,8 +85,9 @@ pub use plimsoll_macros::thunk;
 
 /// Makes a query of a function: it reads one snapshot on one replica, and nothing is logged.
 ///
-/// The function is written like a [thunk](macro@thunk), and the only option is `name = ".."`. The
-/// attribute makes a type that is a [`QueryFn`](crate::thunk::QueryFn): register it.
+/// The function is written like a [thunk](macro@thunk). The attribute makes a type that is a
+/// [`QueryFn`](crate::thunk::QueryFn): register it. Its options are `name = ".."`, and
+/// `cost_mib = 8192` for a report that reads more than 64 MiB, which then cannot be live.
 ///
 /// ```
 /// use plimsoll::prelude::*;

@@ -14,6 +14,7 @@ mod stepped;
 mod arguments;
 mod attribute;
 mod cadence;
+mod captures;
 mod changes;
 mod checkpoint;
 mod clocks;

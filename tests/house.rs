@@ -27,6 +27,7 @@ const FLOORS: &[&[&str]] = &[
         "table",
         "schedule",
         "action",
+        "capture",
         "feed",
         "groups",
         "handoff",

@@ -76,6 +76,7 @@ async fn does(what: &str, database: &Plimsoll) -> bool {
         "get node status" => !database.replicas().await.is_empty(),
         "submit" => database.submit(&put("written")).await.is_ok(),
         "resolve" => database.resolve(Plimsoll::new_id()).await.is_ok(),
+        "see captures" => database.explain_panics().await.is_ok(),
         "change the members" => match database.change_members(1, Change::Leave(NodeId::new(9))).await {
             // It was heard, and the node is none.
             Err(ChangeMembersError::Refused(Refusal::Change(_))) => true,
@@ -133,7 +134,7 @@ async fn every_cell_of_the_table_is_so() {
     let cells = cells();
     assert_eq!(
         cells.len(),
-        9 * handles.len(),
+        10 * handles.len(),
         "a row for each kind of request, a column for each caller"
     );
     for (what, who, may) in cells {

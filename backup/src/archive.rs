@@ -12,6 +12,8 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, parse_url_opts};
 use plimsoll_core::codec::{self, Decode, Encode, Kind};
+use plimsoll_core::key::{Key, Value};
+use plimsoll_core::table::catalog::has_index_rules;
 use plimsoll_store::disk::FolderDisk;
 use plimsoll_store::disk::stray::is_stray_file;
 use tokio::time::{Instant, sleep};
@@ -367,7 +369,25 @@ fn with_timeouts(mut settings: Vec<(String, String)>, timeouts: &[(&str, &str)])
     settings
 }
 
-/// The bytes of an object.
+/// The version of the format for an object with these rows. Release 0.5.0 must refuse a catalog with
+/// rules, because it would not find the index entries that rows do not list.
+pub(crate) fn version_for<'a>(mut rows: impl Iterator<Item = (&'a Key, &'a Option<Value>)>) -> u8 {
+    match rows.any(|(key, value)| value.as_ref().is_some_and(|value| has_index_rules(key, value))) {
+        true => Kind::Backup.latest_version(),
+        false => Kind::Backup.version(),
+    }
+}
+
+/// The bytes of a part of a base.
+pub(crate) fn encoded_part(part: &[(Key, Option<Value>)]) -> Vec<u8> {
+    let version = version_for(part.iter().map(|(key, value)| (key, value)));
+    let mut bytes = Vec::new();
+    codec::encode_in_version(Kind::Backup, version, part, &mut bytes)
+        .expect("parts are filled up to a part of their bound");
+    bytes
+}
+
+/// The bytes of any other object.
 pub(crate) fn encoded<T: Encode>(content: &T) -> Vec<u8> {
     let mut bytes = Vec::new();
     codec::encode(Kind::Backup, content, &mut bytes).expect("objects are filled up to a part of their bound");

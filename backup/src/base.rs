@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
-use crate::archive::{Archive, OBJECTS_AT_ONCE, encoded};
+use crate::archive::{Archive, OBJECTS_AT_ONCE, encoded, encoded_part};
 use crate::coverage::{Entries, OBJECT_BYTES, OBJECT_ROWS, bytes_of, name_of_index, name_of_part};
 use crate::error::BackupError;
 use crate::tasks::{Tasks, ended};
@@ -82,14 +82,14 @@ async fn read_entries(
             }
             bytes = 0;
             // This fails only if the backup was given up, and then nothing else is read.
-            let _ = parts.send(encoded(&std::mem::take(&mut part))).await;
+            let _ = parts.send(encoded_part(&std::mem::take(&mut part))).await;
             if since.elapsed() >= snapshot_lasts {
                 break Some(key);
             }
         };
         let Some(last) = last else {
             if !part.is_empty() {
-                let _ = parts.send(encoded(&part)).await;
+                let _ = parts.send(encoded_part(&part)).await;
             }
             return Ok((count, at));
         };

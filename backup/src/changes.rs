@@ -16,7 +16,7 @@ use plimsoll_engine::executor::KeyChange;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, sleep};
 
-use crate::archive::Archive;
+use crate::archive::{Archive, version_for};
 use crate::coverage::{OBJECT_BYTES, OBJECT_ROWS, Span, bytes_of, last_whole, name_of_changes};
 use crate::error::BackupError;
 use crate::tasks::Tasks;
@@ -73,7 +73,8 @@ impl Pending<'_> {
             return Ok(());
         }
         let mut bytes = Vec::new();
-        if codec::encode(Kind::Backup, &changes, &mut bytes).is_err() {
+        let version = version_for(changes.iter().map(|change| (&change.key, &change.value)));
+        if codec::encode_in_version(Kind::Backup, version, &changes, &mut bytes).is_err() {
             // Only the deletion of a large range is so large. A new base is smaller.
             self.writes.end().await?;
             return Err(BackupError::Behind);

@@ -92,9 +92,11 @@ pub(crate) async fn check_empty(database: &Plimsoll) -> Result<(), BackupError> 
     let own = KeyRange::prefix(OWN.into());
     let behind = KeyRange::from(own.end().cloned().unwrap_or_default());
     let before = KeyRange::new(Key::default(), own.start().clone());
-    if !database.scan(before, 1).await?.is_empty() || !database.scan(behind, 1).await?.is_empty() {
-        let why = "the database is not empty; restore into a new one";
-        return Err(BackupError::NotEmpty(why.to_owned()));
+    for range in [before, behind, plimsoll_core::key::history::all_entries()] {
+        if !database.scan(range, 1).await?.is_empty() {
+            let why = "the database is not empty; restore into a new one";
+            return Err(BackupError::NotEmpty(why.to_owned()));
+        }
     }
     Ok(())
 }

@@ -73,3 +73,41 @@ async fn a_restored_database_has_its_indexes_runs_its_jobs_and_lets_its_rows_exp
     assert_eq!(second.check_indexes("leases").await.unwrap().faults, 0);
     second.shutdown().await;
 }
+
+const RENTS: Table<u64, i64> = Table::new("rents").keeping_history(3_600);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_keeps_the_history_of_its_moment_and_adds_nothing_to_it() {
+    let open = async |groups| {
+        let builder = Plimsoll::builder().in_memory().deadline(PATIENCE).groups(groups);
+        builder.table(RENTS).open().await.unwrap()
+    };
+    let set = async |database: &Plimsoll, id, cents| {
+        let put = RENTS.putting(id, &cents).unwrap();
+        database.submit(&put).await.unwrap().timestamp
+    };
+    let archive = Archive::in_store(Arc::new(InMemory::new()), "shop".into());
+    let first = open(1).await;
+    let mut times = Vec::new();
+    for id in 0..6 {
+        times.push([set(&first, id, 1).await, set(&first, id, 2).await]);
+    }
+    archive.backup(&first).await.unwrap();
+    // Without its rows the database still has their history, which a restore would erase.
+    first.clear_table("rents").await.unwrap();
+    let refused = archive.restore(&first, None).await.unwrap_err().to_string();
+    assert!(refused.contains("not empty"), "{refused}");
+    first.shutdown().await;
+
+    let second = open(3).await;
+    archive.restore(&second, None).await.unwrap();
+    for (id, [inserted, updated]) in (0..).zip(times) {
+        let last = set(&second, id, 3).await;
+        let changes = second.history(ReadMode::Strict, RENTS, id, None, 9).await;
+        let found = Vec::from_iter(changes.unwrap().iter().map(|change| change.timestamp));
+        assert_eq!(found, [last, updated, inserted]);
+        let then = second.row_at(ReadMode::Strict, RENTS, id, inserted.hlc).await;
+        assert_eq!(then.unwrap(), Some(1));
+    }
+    second.shutdown().await;
+}

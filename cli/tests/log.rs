@@ -107,3 +107,45 @@ fn a_panic_reaches_the_log_without_its_escape_codes() {
     );
     assert!(!log.contains("\x1b[2J"), "{log:?}");
 }
+
+#[plimsoll::prelude::thunk]
+fn stumble(_: &mut plimsoll::thunk::Evaluation<'_>) -> Result<(), plimsoll::transaction::Abort> {
+    tracing::info!("about to stumble");
+    panic!("on purpose");
+}
+
+/// The subscriber is that of the whole process, so a child runs the database.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_thunks_lines_name_its_call_and_few_of_its_panics_are_logged() {
+    const CHILD: &str = "STUMBLING_CHILD";
+    const NAME: &str = "log::a_thunks_lines_name_its_call_and_few_of_its_panics_are_logged";
+    if let Ok(id) = std::env::var(CHILD) {
+        let filter = "info,plimsoll::thunk=debug".parse::<tracing_subscriber::filter::Targets>();
+        let lines = tracing_subscriber::fmt::layer().json().with_writer(std::io::stderr);
+        let log = tracing_subscriber::registry().with(filter.unwrap()).with(lines);
+        tracing::subscriber::set_global_default(log).unwrap();
+        let builder = Plimsoll::builder().in_memory().replicas(1).thunk::<Stumble>();
+        let database = builder.open().await.unwrap();
+        database.submit_as(id.parse().unwrap(), &stumble()).await.unwrap_err();
+        let call = stumble();
+        futures_util::future::join_all((0..200).map(|_| database.submit(&call))).await;
+        while database.explain_panics().await.unwrap().len() < 3 {
+            sleep(std::time::Duration::from_millis(10)).await;
+        }
+        return database.shutdown().await;
+    }
+    let id = Plimsoll::new_id().to_string();
+    let mut child = tokio::process::Command::new(std::env::current_exe().unwrap());
+    let output = child.args(["--exact", NAME]).env(CHILD, &id).output().await.unwrap();
+    let log = String::from_utf8(output.stderr).unwrap();
+    let lines = Vec::from_iter(log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()));
+
+    let names_call = |fields: &Value| fields["thunk"] == "stumble" && fields["id"] == id;
+    let own = lines
+        .iter()
+        .find(|line| line["fields"]["message"] == "about to stumble");
+    assert!(own.is_some_and(|line| names_call(&line["span"])), "{log}");
+    let panics = Vec::from_iter(lines.iter().filter(|line| line["fields"]["reason"] == "on purpose"));
+    assert!(panics.iter().any(|line| names_call(&line["fields"])), "{log}");
+    assert!(panics.len() <= 6, "{log}");
+}

@@ -82,6 +82,28 @@ async fn tables_rows_and_keys_are_shown_with_their_types() {
     );
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_with_dates_and_decimals_are_text_and_a_scan_takes_the_start_of_a_string() {
+    const RATES: Table<(jiff::civil::Date, String, rust_decimal::Decimal), u8> = Table::new("rates");
+    let folder = tempfile::tempdir().unwrap();
+    let builder = Plimsoll::builder().folder(folder.path()).table(RATES);
+    let database = builder.open().await.unwrap();
+    for name in ["SMITH", "SNOW"] {
+        let key = (jiff::civil::date(2022, 6, 1), name, "4.90".parse().unwrap());
+        database.submit(&RATES.putting(key, &1).unwrap()).await.unwrap();
+    }
+    database.shutdown().await;
+    let place = ["--table", "rates", "--folder", folder.path().to_str().unwrap()];
+    let run = |arguments: &[&str]| plimsoll(&[arguments, &place].concat());
+    let row = "{\"key\":[\"2022-06-01\",\"SMITH\",\"4.9\"],\"table\":\"rates\",\"value\":1}\n";
+    assert_eq!(succeeded(&run(&["get", r#"["2022-06-01","SMITH",4.900]"#])), row);
+    assert_eq!(
+        succeeded(&run(&["scan", "--prefix", "2022-06-01", "--starting-with", "SM"])),
+        row
+    );
+    assert!(refused(&run(&["scan", "--starting-with", "SM"]), 2).contains("(Date, String, Decimal)"));
+}
+
 #[thunk]
 fn remind(tx: &mut Evaluation<'_>, whom: &str) -> Result<(), Abort> {
     tx.schedule_every("place", std::time::Duration::from_millis(100), &place())?;

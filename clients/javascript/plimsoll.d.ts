@@ -15,6 +15,16 @@ export type Bytes = string | {
 };
 /** A key or value as an argument. Text is stored as UTF-8. */
 export type Data = Bytes | Uint8Array;
+/** A date, as in `2022-06-01`. */
+export type IsoDate = string;
+/** A time of day, as in `12:00:00`. */
+export type IsoTime = string;
+/** A date and time in no time zone, as in `2022-06-01T12:00:00`. */
+export type IsoDateTime = string;
+/** An instant, as in `2022-06-01T12:00:00Z`. It may have nanoseconds, which a `Date` would lose. */
+export type IsoInstant = string;
+/** The digits of a decimal, as in `4.90`, which a `number` might round. */
+export type Decimal = string;
 /** A write that a watch reports. The value is null if the key was deleted. */
 export interface Change {
     timestamp: string;
@@ -84,6 +94,8 @@ export interface Update<Output = unknown> {
 export interface Rows {
     table: string;
     index?: string | undefined;
+    /** The start of the string that follows the prefix in a key. */
+    startingWith?: string | undefined;
     from?: readonly unknown[] | undefined;
     /** The rows lie below this. */
     to?: readonly unknown[] | undefined;
@@ -167,6 +179,12 @@ export declare class Plimsoll<Api = unknown> {
     operations(operations: readonly Operation[], id?: string): Promise<OperationResult[]>;
     /** Writes a value, and returns the transaction's timestamp. */
     put(key: Data, value: Data, id?: string): Promise<string>;
+    /** Writes a whole row with its index entries, and returns the transaction's timestamp. */
+    putRow<Name extends NameIn<Api, "tables">>(table: Typed<Api, Name>, key: TypeIn<Api, "tables", Name, "key">, row: TypeIn<Api, "tables", Name, "row">, id?: string): Promise<string>;
+    putRow(table: Untyped<Api, string>, key: unknown, row: unknown, id?: string): Promise<string>;
+    /** Replaces these fields of a row, and returns the transaction's timestamp. */
+    updateRow<Name extends NameIn<Api, "tables">>(table: Typed<Api, Name>, key: TypeIn<Api, "tables", Name, "key">, fields: Partial<TypeIn<Api, "tables", Name, "row">>, id?: string): Promise<string>;
+    updateRow(table: Untyped<Api, string>, key: unknown, fields: object, id?: string): Promise<string>;
     /** Deletes a key, and returns whether it existed. */
     delete(key: Data, id?: string): Promise<boolean>;
     /** Returns the value of a key, or null. */

@@ -389,20 +389,22 @@ return data;if(isHex2(data)){if(data.hex.length%2||/[^\da-f]/i.test(data.hex)){t
 [],pair=>parseInt(pair,16))}if(typeof data!=="string")throw new TypeError("a key or value must be a \
 string, a Uint8Array or { hex }");if(/\p{Surrogate}/u.test(data))throw new TypeError("the text has a\
 n unpaired surrogate");return new TextEncoder().encode(data)}function isHex2(data){return typeof data===
-"object"&&data!==null&&"hex"in data}function keyPath(key){return`/v1/kv/${hex(key)}?hex=true`}function queryRequest(name,args,mode){
+"object"&&data!==null&&"hex"in data}function keyPath(key){return`/v1/kv/${hex(key)}?hex=true`}function rowPath(table,key){
+return`/v1/kv/${encodeURIComponent(stringify2(key)??"")}?table=${encodeURIComponent(table)}`}function queryRequest(name,args,mode){
 const path=`/v1/query/${encodeURIComponent(name)}?mode=${encodeURIComponent(mode)}`;const body=stringify2(
 args)??"{}";const whole=`${path}&args=${encodeURIComponent(body)}`;if(whole.length<=URL_LENGTH_MAX)return[
 whole,{method:"GET"}];return[path,{method:"POST",body,headers:{"Content-Type":"application/json"}}]}
-function rowsQuery(prefix,{table,index,from,to,reverse,mode}){const query={table,reverse:String(reverse??
-false),mode:mode??"strict"};if(index!==void 0)query.index=index;for(const[name,bound]of Object.entries(
-{prefix,from,to})){const text=stringify2(bound??[])??"[]";if(text!=="[]")query[name]=text}return query}
-function baseOf(node){const page=globalThis.location?.href;const base=page!==void 0||node.includes("\
-://")?node:"http://"+node;try{const url=new URL(base,page);if(/^https?:$/.test(url.protocol)&&!url.username)
-return base.replace(/\/+$/,"")}catch{}throw new TypeError(`"${node}" is not a node's address; give o\
-ne like http://127.0.0.1:7480`)}function unknown(id,cause){const reason=`the outcome of ${id} is unk\
-nown; resend it under this id, or resolve it: ${cause.message}`;return new Unknown(cause.status,{outcome:"\
-unknown",id,reason})}var Misdated=class extends Failed{};function decode(entry){const part=(typed,raw)=>raw===
-void 0?typed:toBytes(raw);return[part(entry.key,entry.raw_key),part(entry.value,entry.raw_value)]}var Plimsoll=class{nodes;headers;deadlineMs;#racer=new Racer;#doubts=new Set;#clock=new Clock;#asksForIds=false;#starting=new Set;#subscriptions=new Subscriptions(
+function rowsQuery(prefix,{table,index,startingWith,from,to,reverse,mode}){const query={table,reverse:String(
+reverse??false),mode:mode??"strict"};if(index!==void 0)query.index=index;if(startingWith!==void 0)query.
+starting_with=startingWith;for(const[name,bound]of Object.entries({prefix,from,to})){const text=stringify2(
+bound??[])??"[]";if(text!=="[]")query[name]=text}return query}function baseOf(node){const page=globalThis.
+location?.href;const base=page!==void 0||node.includes("://")?node:"http://"+node;try{const url=new URL(
+base,page);if(/^https?:$/.test(url.protocol)&&!url.username)return base.replace(/\/+$/,"")}catch{}throw new TypeError(
+`"${node}" is not a node's address; give one like http://127.0.0.1:7480`)}function unknown(id,cause){
+const reason=`the outcome of ${id} is unknown; resend it under this id, or resolve it: ${cause.message}`;
+return new Unknown(cause.status,{outcome:"unknown",id,reason})}var Misdated=class extends Failed{};function decode(entry){
+const part=(typed,raw)=>raw===void 0?typed:toBytes(raw);return[part(entry.key,entry.raw_key),part(entry.
+value,entry.raw_value)]}var Plimsoll=class{nodes;headers;deadlineMs;#racer=new Racer;#doubts=new Set;#clock=new Clock;#asksForIds=false;#starting=new Set;#subscriptions=new Subscriptions(
 {fetch:(url,init)=>this.#openStream(url,init),race:(attempt,closed)=>this.#race(attempt,closed),headers:()=>JSON.
 stringify(this.headers),leave:node=>{this.#leave(node)},failure:cause=>this.#failure(cause)});constructor(nodes,{
 token,deadlineMs=1e4}={}){if(typeof nodes==="string"||nodes.length===0){throw new TypeError('give an\
@@ -415,8 +417,10 @@ id)).output}refusal(_,error){return error instanceof Aborted?error.detail:void 0
 const{output}=await this.#submit("POST","/v1/txn",stringify2({operations}),id);return output}async put(key,value,id){
 const bytes=toBytes(key);const body=new Uint8Array(toBytes(value));if(bytes.length>0)return(await this.#submit(
 "PUT",keyPath(bytes),body,id)).timestamp;const operations=[{put:{key:bytes,value:body}}];return(await this.#submit(
-"POST","/v1/txn",stringify2({operations}),id)).timestamp}async delete(key,id){const bytes=toBytes(key);
-if(bytes.length===0)return(await this.operations([{delete:{key}}],id))[0]===true;return(await this.#submit(
+"POST","/v1/txn",stringify2({operations}),id)).timestamp}async putRow(table,key,row,id){return(await this.#submit(
+"PUT",rowPath(table,key),stringify2(row),id)).timestamp}async updateRow(table,key,fields,id){return(await this.#submit(
+"PATCH",rowPath(table,key),stringify2(fields),id)).timestamp}async delete(key,id){const bytes=toBytes(
+key);if(bytes.length===0)return(await this.operations([{delete:{key}}],id))[0]===true;return(await this.#submit(
 "DELETE",keyPath(bytes),void 0,id)).removed===true}async get(key,mode="strict"){const bytes=toBytes(
 key);if(bytes.length===0){const[entry]=(await this.#page({to:"00",mode})).entries;return entry?toBytes(
 entry.value):null}const path=`${keyPath(bytes)}&mode=${encodeURIComponent(mode)}`;return this.#race(
@@ -473,8 +477,8 @@ resolve,BACKOFF_MIN_MS))}}async#submit(method,path,body,given){const request={me
 try{return await this.#submitAs(given??this.nextId(),path,request,given==null)}catch(error){if(!(error instanceof
 Misdated))throw error;return this.#submitAs(this.nextId(),path,request,false)}}async#submitAs(id,path,request,isReplaceable){
 if(/[^ -~]/.test(id))throw new TypeError(`${JSON.stringify(id)} is not a transaction id; use newId()`);
-const headers={"Idempotency-Key":id};if(request.method==="POST")headers["Content-Type"]="application\
-/json";const wasBornExpired=this.#clock.expiryTest();let inDoubt=0;let early;const sendTo=async(node,signal)=>{
+const headers={"Idempotency-Key":id};if(typeof request.body==="string")headers["Content-Type"]="appl\
+ication/json";const wasBornExpired=this.#clock.expiryTest();let inDoubt=0;let early;const sendTo=async(node,signal)=>{
 inDoubt++;let time;try{const response=await this.#request(node+path,{...request,signal,headers});time=
 isReplaceable?timeOf(response):void 0;return await expectJson(response,"timestamp")}catch(error){if(hadNoEffect(
 error))inDoubt--;if(time!==void 0&&isFromFuture(error))early=error;const hasExpired=error instanceof

@@ -16,6 +16,8 @@ This module needs httpx and httpx-sse.
 from __future__ import annotations
 
 import asyncio
+import datetime
+import decimal
 import http.client
 import inspect
 import json
@@ -254,14 +256,18 @@ def _plain(data: str | Hex) -> str | bytes:
     return data if isinstance(data, str) else to_bytes(data)
 
 
-def _as_hex(value: object) -> Hex:
+def _in_json(value: object) -> str | Hex:
     if isinstance(value, (bytes, bytearray, memoryview)):
         return {"hex": value.hex()}
+    if isinstance(value, (datetime.date, datetime.time)):
+        return value.isoformat()
+    if isinstance(value, decimal.Decimal):
+        return str(value)
     raise TypeError(f"{type(value).__name__} has no form in JSON")
 
 
 def _json(value: object) -> bytes:
-    return json.dumps(value, default=_as_hex).encode()
+    return json.dumps(value, default=_in_json).encode()
 
 
 def _query_request(name: str, arguments: object, mode: str) -> tuple[str, str, bytes | None]:
@@ -273,11 +279,18 @@ def _query_request(name: str, arguments: object, mode: str) -> tuple[str, str, b
 
 
 def _span(
-    prefix: Any, table: str | None, index: str | None, start: Any, end: Any, reverse: bool
+    prefix: Any,
+    table: str | None,
+    index: str | None,
+    starting_with: str | None,
+    start: Any,
+    end: Any,
+    reverse: bool,
 ) -> dict[str, str]:
     """The parameters of a scan. In a table, a bound is the first parts of a key."""
     bounds = {"prefix": None if prefix in ("", [], ()) else prefix, "from": start, "to": end}
     names = {"table": table, "index": index, "reverse": "true" if reverse else None}
+    names["starting_with"] = starting_with
     return {name: value for name, value in names.items() if value is not None} | {
         name: to_bytes(bound).hex() if table is None else _json(bound).decode()
         for name, bound in bounds.items()
@@ -294,6 +307,10 @@ def _part(entry: dict[str, Any], name: str, is_typed: bool) -> Any:
 def _key_path(key: bytes) -> str:
     # Hexadecimal, because libraries and gateways rewrite `..` and `//` in paths.
     return f"/v1/kv/{key.hex()}?hex=true"
+
+
+def _row_path(table: str, key: object) -> str:
+    return f"/v1/kv/{quote(_json(key), safe='')}?{urlencode({'table': table})}"
 
 
 def _origin(node: str) -> str:
@@ -702,7 +719,7 @@ class _Subscription:
     def __init__(self, name: str, arguments: object, notify: Callable[[], object]) -> None:
         item = {"query": name, "arguments": {} if arguments is None else arguments}
         try:
-            self.item = json.dumps(item, default=_as_hex, allow_nan=False).encode()
+            self.item = json.dumps(item, default=_in_json, allow_nan=False).encode()
         except ValueError as error:
             # A node would refuse the whole list for it.
             raise Failed(400, {"reason": f"the arguments have no form in JSON: {error}"}) from None
@@ -1151,6 +1168,17 @@ class AsyncPlimsoll:
             answer = await self._submit("POST", "/v1/txn", body, id)
         return str(answer["timestamp"])
 
+    async def put_row(self, table: str, key: object, row: object, id: str | None = None) -> str:
+        """Writes a whole row with its index entries, and returns the transaction's timestamp."""
+        return str((await self._submit("PUT", _row_path(table, key), _json(row), id))["timestamp"])
+
+    async def update_row(
+        self, table: str, key: object, fields: Mapping[str, object], id: str | None = None
+    ) -> str:
+        """Replaces these fields of a row, and returns the transaction's timestamp."""
+        answer = await self._submit("PATCH", _row_path(table, key), _json(dict(fields)), id)
+        return str(answer["timestamp"])
+
     async def delete(self, key: Data, id: str | None = None) -> bool:
         """Deletes a key, and returns whether it existed."""
         if not (key := to_bytes(key)):
@@ -1185,6 +1213,7 @@ class AsyncPlimsoll:
         *,
         table: str | None = None,
         index: str | None = None,
+        starting_with: str | None = None,
         start: Any = None,
         end: Any = None,
         reverse: bool = False,
@@ -1193,8 +1222,9 @@ class AsyncPlimsoll:
         from one snapshot. Each is a `str` if it is UTF-8, and `bytes` otherwise.
 
         With `table` they are typed, and a bound lists the first parts of a key of it or of `index`.
+        `starting_with` is the start of the string that follows the prefix in such a key.
         """
-        span = _span(prefix, table, index, start, end, reverse)
+        span = _span(prefix, table, index, starting_with, start, end, reverse)
         async for page in self._pages(span, mode):
             for entry in page:
                 yield entry
@@ -1424,7 +1454,7 @@ class AsyncPlimsoll:
     ) -> _Response:
         """Calls `on_send` once there is a connection, before the first byte of the request leaves."""
         headers = {} if id is None else {"Idempotency-Key": id}
-        if method == "POST" and body:
+        if body and (method == "POST" or "?table=" in path):
             headers["Content-Type"] = "application/json"
         if _caller.is_running and len(body or b"") <= _DIRECT_BODY_MAX:
             response = await self._connections.request(method, node, path, body, headers, on_send)
@@ -1704,6 +1734,16 @@ class Plimsoll:
         """Writes a value, and returns the transaction's timestamp."""
         return _Background.call(self._client.put(key, value, id))
 
+    def put_row(self, table: str, key: object, row: object, id: str | None = None) -> str:
+        """Writes a whole row with its index entries, and returns the transaction's timestamp."""
+        return _Background.call(self._client.put_row(table, key, row, id))
+
+    def update_row(
+        self, table: str, key: object, fields: Mapping[str, object], id: str | None = None
+    ) -> str:
+        """Replaces these fields of a row, and returns the transaction's timestamp."""
+        return _Background.call(self._client.update_row(table, key, fields, id))
+
     def delete(self, key: Data, id: str | None = None) -> bool:
         """Deletes a key, and returns whether it existed."""
         return _Background.call(self._client.delete(key, id))
@@ -1719,6 +1759,7 @@ class Plimsoll:
         *,
         table: str | None = None,
         index: str | None = None,
+        starting_with: str | None = None,
         start: Any = None,
         end: Any = None,
         reverse: bool = False,
@@ -1727,8 +1768,9 @@ class Plimsoll:
         from one snapshot. Each is a `str` if it is UTF-8, and `bytes` otherwise.
 
         With `table` they are typed, and a bound lists the first parts of a key of it or of `index`.
+        `starting_with` is the start of the string that follows the prefix in such a key.
         """
-        span = _span(prefix, table, index, start, end, reverse)
+        span = _span(prefix, table, index, starting_with, start, end, reverse)
         for page in _Background.iterate(self._client._pages(span, mode)):
             yield from page
 

@@ -9,7 +9,7 @@ use plimsoll::runtime::SubmitError;
 use plimsoll::thunk::{Entry, Expected, Gave, Intent, Operation, Operations, Operator, Registry, Resolution, Written};
 use plimsoll::transaction::{Outcome, ThunkId};
 use plimsoll_core::codec::without_annex;
-use plimsoll_engine::engine::restores::marking;
+use plimsoll_engine::engine::restores::{marking, rewrites_history};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
@@ -49,6 +49,10 @@ pub(crate) async fn requested(
     let called = Called::thunk(&caller.database, thunk, arguments)?;
     if marking(&called.thunk, &called.arguments).is_some() {
         let reason = "no client may restore over HTTP, or change the marks of a restore; use `plimsoll restore`";
+        return Err(Problem::refused(StatusCode::FORBIDDEN, reason));
+    }
+    if rewrites_history(&called.thunk, &called.arguments) {
+        let reason = "no client may change the history of rows over HTTP; use `plimsoll history --forget`";
         return Err(Problem::refused(StatusCode::FORBIDDEN, reason));
     }
     called.check(handling).await?;

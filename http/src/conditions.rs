@@ -101,16 +101,11 @@ impl Conditions {
         Ok(self.if_none_match.as_ref().is_some_and(|tags| tags.matches(version)))
     }
 
-    /// Checks the conditions and writes, in one transaction.
+    /// What a write expects of its key.
     ///
     /// The transaction depends on the request alone, so that a retry under the same id is the same
     /// transaction. That rules out choosing among several tags by a read.
-    pub(crate) async fn submit(
-        self,
-        database: &Plimsoll,
-        id: TransactionId,
-        write: Operation,
-    ) -> Result<Committed<Vec<Gave>>, Problem> {
+    pub(crate) fn of_write(self) -> Result<Vec<Expected>, Problem> {
         let present = self.if_match.map(|tags| match tags {
             Tags::Any => Ok(Expected::Present),
             Tags::Versions(versions) => match versions[..] {
@@ -126,9 +121,19 @@ impl Conditions {
             Tags::Any => Ok(Expected::Absent),
             Tags::Versions(_) => Err(Problem::bad("a write takes only `*` in If-None-Match")),
         });
+        present.into_iter().chain(absent).collect()
+    }
+
+    /// Checks the conditions and writes, in one transaction.
+    pub(crate) async fn submit(
+        self,
+        database: &Plimsoll,
+        id: TransactionId,
+        write: Operation,
+    ) -> Result<Committed<Vec<Gave>>, Problem> {
         let mut operations = Vec::new();
-        for expected in present.into_iter().chain(absent) {
-            let (key, expected) = (write.key().clone(), expected?);
+        for expected in self.of_write()? {
+            let key = write.key().clone();
             operations.push(Operation::Expect { key, expected });
         }
         operations.push(write);

@@ -12,6 +12,7 @@ use plimsoll::query::Query;
 use plimsoll::runtime::Rows;
 use plimsoll::thunk::{Delete, Gave, Operation, Operator, Put};
 use plimsoll_core::codec::value::annex::plain_at;
+use plimsoll_core::table::put_rows::Request;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
@@ -19,6 +20,7 @@ use crate::caller::Allowed;
 use crate::conditions::{Conditions, etag};
 use crate::parameters::{AT, Form, Parameters, Segment, TIMESTAMP, identity, read_mode};
 use crate::problem::Problem;
+use crate::rows::{self, Target};
 use crate::typed::Typed;
 use crate::{Door, shown};
 
@@ -33,6 +35,21 @@ pub(crate) struct Get {
     number: bool,
     /// The key is one of this table, and the row is shown with its types.
     table: Option<String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Write {
+    hex: bool,
+    number: bool,
+    /// The key is one of this table, and the body is a row in JSON.
+    table: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Patch {
+    table: String,
 }
 
 /// The key in a path. The empty key needs `hex`, because an unset variable is the likelier cause.
@@ -92,21 +109,27 @@ pub(crate) async fn get(
     Ok((version, json, bytes).into_response())
 }
 
-/// `PUT /v1/kv/KEY`: the body is the value.
+/// `PUT /v1/kv/KEY`: the body is the value, or a table's row.
 pub(crate) async fn put(
     Allowed(database): Allowed,
     Segment(key): Segment,
-    Parameters(form): Parameters<Form>,
+    Parameters(Write { hex, number, table }): Parameters<Write>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Response, Problem> {
-    let key = key_in_path(form, &key)?;
     if headers.contains_key(CONTENT_RANGE) {
         return Err(Problem::bad(
             "a value is written whole, so `Content-Range` is not supported",
         ));
     }
-    let value = match form.number {
+    if let Some(table) = table {
+        if hex || number {
+            return Err(Problem::bad("a row and its key are JSON, so remove `hex` and `number`"));
+        }
+        return rows::write(&database, Target { table, key }, Request::Put, &headers, body).await;
+    }
+    let key = key_in_path(Form { hex, number }, &key)?;
+    let value = match number {
         true => {
             let number = str::from_utf8(&body).ok().and_then(|text| text.trim().parse().ok());
             Operator::of_number(number.ok_or_else(|| Problem::bad("the body is not a 64-bit integer"))?)
@@ -127,6 +150,17 @@ pub(crate) async fn put(
         }
     };
     Ok(([(ETAG, etag(timestamp))], axum::Json(shown::committed(id, timestamp))).into_response())
+}
+
+/// `PATCH /v1/kv/KEY`: the body has the fields to change in a table's row.
+pub(crate) async fn patch(
+    Allowed(database): Allowed,
+    Segment(key): Segment,
+    Parameters(Patch { table }): Parameters<Patch>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Response, Problem> {
+    rows::write(&database, Target { table, key }, Request::Update, &headers, body).await
 }
 
 /// `DELETE /v1/kv/KEY`.

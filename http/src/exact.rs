@@ -1,12 +1,14 @@
-//! JSON without rounded integers. Parsers keep 64 bits at best, so wider ones are digits in a string.
+//! JSON without rounded numbers. Parsers keep 64 bits at best, so wider integers and decimals are
+//! digits in a string.
 
 use std::any::type_name;
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::io::{Result, Write};
 use std::str::FromStr;
 
 use plimsoll_core::codec::Datum;
-use serde::de::{Deserialize, Deserializer, Error};
+use plimsoll_core::codec::notation::{Notation, NotationError};
+use serde::de::{Deserialize, Deserializer, Error, Visitor};
 use serde_json::Value as Json;
 use serde_json::ser::Formatter;
 use serde_json::value::RawValue;
@@ -66,6 +68,46 @@ pub(crate) fn wide<'de, N: FromStr, D: Deserializer<'de>>(from: D) -> std::resul
             "invalid value {text:.48}, expected {expected} as a number or as digits in a string"
         ))
     })
+}
+
+/// Gives a decimal all the digits of a number, which the parser would round to a float first.
+pub(crate) fn decimal<'de, V: Visitor<'de>, D: Deserializer<'de>>(
+    from: D,
+    visitor: V,
+) -> std::result::Result<V::Value, D::Error> {
+    let text = <&RawValue>::deserialize(from)?.get();
+    match Notation::Decimal.canonical(text.trim_matches('"')) {
+        Ok(digits) => visitor.visit_str(&digits),
+        Err(error @ NotationError::Inexact) => Err(Error::custom(format!("invalid value {text:.48}: {error}"))),
+        // The decimal may know further forms, and otherwise says what is wrong.
+        Err(NotationError::Malformed(_)) => {
+            let other: Json = serde_json::from_str(text).map_err(Error::custom)?;
+            other.deserialize_any(visitor).map_err(Error::custom)
+        }
+    }
+}
+
+/// The visitor of a text, which gets a time in the form that its type reads.
+pub(crate) struct Text<V>(pub(crate) V);
+
+impl<'de, V: Visitor<'de>> Visitor<'de> for Text<V> {
+    type Value = V::Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.expecting(f)
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> std::result::Result<V::Value, E> {
+        let canonical = Notation::for_chrono(text, &self.0);
+        self.0.visit_str(canonical.as_deref().unwrap_or(text))
+    }
+
+    fn visit_borrowed_str<E: Error>(self, text: &'de str) -> std::result::Result<V::Value, E> {
+        match Notation::for_chrono(text, &self.0) {
+            Some(canonical) => self.0.visit_str(&canonical),
+            None => self.0.visit_borrowed_str(text),
+        }
+    }
 }
 
 /// Reads a key or a list of its parts, whose integers may have any width.

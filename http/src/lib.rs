@@ -38,6 +38,8 @@ mod feeds;
 mod figures;
 mod flight;
 mod health;
+#[doc(hidden)]
+pub mod history;
 mod jobs;
 mod limits;
 mod live;
@@ -53,6 +55,8 @@ mod parameters;
 mod problem;
 mod query;
 mod quota;
+#[doc(hidden)]
+pub mod rows;
 mod scan;
 mod schema;
 mod server;
@@ -217,6 +221,7 @@ fn routes(api: Api, access: Access) -> Router {
         .route("/v1/dry-run/txn", post(dry_run::operations))
         .route("/v1/kv/", get(data::get))
         .route("/v1/kv/{*key}", get(data::get))
+        .route("/v1/history/{*key}", get(history::get))
         .route("/v1/scan", get(scan::scan))
         .route("/v1/query/{name}", get(query::answer).post(query::answer))
         .route("/v1/live", post(live::several))
@@ -233,8 +238,8 @@ fn routes(api: Api, access: Access) -> Router {
         .route("/v1/feeds/{name}/acknowledge", post(feeds::acknowledge))
         .route("/v1/feeds/{name}/next", post(feeds::next))
         .route("/v1/ids", post(call::new_id))
-        .route("/v1/kv/", put(data::put).delete(data::delete))
-        .route("/v1/kv/{*key}", put(data::put).delete(data::delete))
+        .route("/v1/kv/", put(data::put).patch(data::patch).delete(data::delete))
+        .route("/v1/kv/{*key}", put(data::put).patch(data::patch).delete(data::delete))
         .route("/v1/transactions/{id}/resolve", post(call::resolve))
         .route("/v1/txn", post(call::operations))
         .route_layer(needs(Role::Writer));

@@ -11,6 +11,7 @@ use std::cell::{Cell, RefCell};
 use std::fmt;
 
 use plimsoll::transaction::ThunkId;
+use plimsoll_core::codec::notation::Notation;
 use plimsoll_core::thunk::ignored::{Ignored, PathStep};
 use serde::Deserialize;
 use serde::de::value::{BorrowedStrDeserializer, StrDeserializer};
@@ -97,7 +98,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Noting<'_, D> {
         deserialize_bool deserialize_char deserialize_f32 deserialize_f64 deserialize_unit
         deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64
         deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64
-        deserialize_str deserialize_string deserialize_bytes deserialize_byte_buf deserialize_identifier
+        deserialize_string deserialize_bytes deserialize_byte_buf deserialize_identifier
     }
 
     containers! {
@@ -112,7 +113,14 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Noting<'_, D> {
         deserialize_enum(name: &'static str, variants: Names) Distinct;
     }
 
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        self.0.deserialize_str(exact::Text(visitor))
+    }
+
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
+        if Notation::is_decimal(&visitor) {
+            return exact::decimal(self.0, visitor);
+        }
         // A struct with a flattened field reads itself as a map, and buffers the entries.
         if let Trail::Entry(parent) = self.1 {
             parent.notes().may_have_buffered.set(true);

@@ -1,7 +1,8 @@
 //! `GET /status/cluster`: every member, the last backup, the tables, the schedule and the feeds.
 //! The status page is drawn from it.
 //!
-//! It needs no token, so it has names and counts, but no key, value or error text of a transaction.
+//! It needs no token, so it has names and counts, but no key, value, error text or whole id of a
+//! transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -64,10 +65,19 @@ async fn overview(database: &Plimsoll) -> Json {
         catalog.hide_other_names(&mut report.status);
     }
     let answered: Vec<ReplicaStatus> = reports.values().flatten().map(|report| report.status.clone()).collect();
-    let by_node = database
-        .figures_of(answered.iter().map(|status| status.node).collect())
-        .await;
+    let answering = Vec::from_iter(answered.iter().map(|status| status.node));
+    let (by_node, last_panics) = tokio::join!(
+        database.figures_of(answering.clone()),
+        database.last_panics_of(answering)
+    );
     let functions = combined(by_node.values().flatten());
+    let function = |figures: &Figures| {
+        let mut json = json!(figures.shown());
+        if let Some(id) = last_panics.get(&figures.function) {
+            json["last_panic"] = json!(id);
+        }
+        json
+    };
     let distant = Distant::among(&answered);
     let nodes = reports.iter().map(|(node, report)| match report {
         Ok(report) => member(report, &answered, &distant),
@@ -93,7 +103,7 @@ async fn overview(database: &Plimsoll) -> Json {
         "schedule": backlog.as_ref().map(Backlog::schedule_json),
         "actions": backlog.as_ref().map(Backlog::actions_json),
         "feeds": feeds.ok().and_then(Result::ok),
-        "functions": functions.iter().map(Figures::shown).collect::<Vec<_>>(),
+        "functions": functions.iter().map(function).collect::<Vec<_>>(),
     })
 }
 

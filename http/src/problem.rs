@@ -69,6 +69,14 @@ impl Problem {
         Self { status, ..self }
     }
 
+    /// For a typed refusal that is no part of the API.
+    pub(crate) fn without_detail(mut self) -> Self {
+        if let Some(fields) = self.json.as_object_mut() {
+            fields.remove("detail");
+        }
+        self
+    }
+
     /// The request cannot be used.
     pub(crate) fn bad<T: ToString>(reason: T) -> Self {
         Self::new(StatusCode::BAD_REQUEST, reason)
@@ -134,6 +142,7 @@ impl From<QueryError> for Problem {
             QueryError::NotRun(error) => return error.into(),
             QueryError::Aborted { .. } => StatusCode::CONFLICT,
             QueryError::NotRegistered(_) => StatusCode::NOT_FOUND,
+            QueryError::NotLive(_) => StatusCode::BAD_REQUEST,
             QueryError::TooManyLive => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };

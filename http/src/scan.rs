@@ -41,6 +41,8 @@ pub(crate) struct ScanParameters {
     /// In the order of this index of the table, to whose keys the bounds then apply.
     index: Option<String>,
     prefix: Option<String>,
+    /// The start of the string that follows the prefix in a table's key.
+    starting_with: Option<String>,
     from: Option<String>,
     to: Option<String>,
     /// The `next` of the answer before.
@@ -90,6 +92,7 @@ pub(crate) async fn scan(
         table,
         index,
         prefix,
+        starting_with,
         from,
         to,
         after,
@@ -100,6 +103,11 @@ pub(crate) async fn scan(
     let limit = limit.unwrap_or(LIMIT);
     if !(1..=LIMIT_MAX).contains(&limit) {
         return Err(Problem::bad(format!("`limit` must be from 1 to {LIMIT_MAX}")));
+    }
+    if starting_with.is_some() && (table.is_none() || from.is_some() || to.is_some()) {
+        return Err(Problem::bad(
+            "`starting_with` needs a `table`, and neither `from` nor `to`",
+        ));
     }
     let mut typed = match table {
         Some(_) => Some(Typed::for_clients(&database).await),
@@ -116,6 +124,10 @@ pub(crate) async fn scan(
     );
     let bounds = [&prefix, &from, &to].map(Option::as_deref);
     let range = match table.as_deref().zip(typed.as_mut()) {
+        Some((table, typed)) if let Some(text) = &starting_with => typed
+            .starting_with(source, table, index.as_deref(), prefix.as_deref(), text)
+            .await?
+            .map_err(Problem::bad)?,
         Some((table, typed)) => typed
             .range(source, table, index.as_deref(), bounds)
             .await?

@@ -1,5 +1,6 @@
 //! A program's types as JSON Schema.
 
+use plimsoll_core::codec::notation::Notation;
 use plimsoll_core::thunk::schema::types::{Definition, Type};
 use serde_json::{Value as Json, json};
 
@@ -15,6 +16,11 @@ pub(crate) fn schema(of: &Type, definitions: &[Definition]) -> Json {
         Type::Time => integer(64, false),
         Type::Float => json!({ "type": "number" }),
         Type::Text | Type::TimeText | Type::Uuid => json!({ "type": "string" }),
+        Type::Notated(Notation::Date) => json!({ "type": "string", "format": "date" }),
+        Type::Notated(Notation::Time) => json!({ "type": "string", "format": "time-local" }),
+        Type::Notated(Notation::DateTime) => json!({ "type": "string", "format": "date-time-local" }),
+        Type::Notated(Notation::OffsetDateTime) => json!({ "type": "string", "format": "date-time" }),
+        Type::Notated(Notation::Decimal) => json!({ "type": ["string", "number"], "format": "decimal" }),
         Type::Char => json!({ "type": "string", "minLength": 1, "maxLength": 1 }),
         Type::Bytes | Type::Raw => json!({ "oneOf": [inner(&Type::Text), holding("hex", &Type::Text)] }),
         Type::Any => json!({}),

@@ -46,7 +46,13 @@ pub(crate) fn aborted(abort: &Abort, mut json: Value) -> Value {
 /// A query that has no output, and why.
 pub fn not_queried(error: &QueryError) -> Value {
     match error {
-        QueryError::Aborted { at, abort, .. } => aborted(abort, json!({ "at": at.to_string() })),
+        QueryError::Aborted { at, abort, .. } => {
+            let mut json = aborted(abort, json!({ "at": at.to_string() }));
+            if let Abort::TooCostly { limit } = abort {
+                json["reason"] = json!(plimsoll_core::thunk::query::too_costly(*limit));
+            }
+            json
+        }
         other => json!({ "outcome": "refused", "reason": other.to_string() }),
     }
 }

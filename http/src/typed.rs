@@ -14,6 +14,7 @@ use plimsoll_core::codec::value::annex::annex_at;
 use plimsoll_core::codec::{Datum, decode_value};
 use plimsoll_core::feed::FeedName;
 use plimsoll_core::feed::access::key_type_of;
+use plimsoll_core::table::checking::Expected;
 use plimsoll_core::table::key_type::key_prefix;
 use plimsoll_core::table::{KeyType, name_in, range_of};
 use plimsoll_core::table::{Number, Variants, outline_in, variants_in};
@@ -32,6 +33,8 @@ pub struct Typed {
     indexes: BTreeMap<String, Vec<String>>,
     /// The tables of [`Number`]s, whose rows do not describe themselves.
     of_numbers: BTreeSet<String>,
+    /// The totals and their ranks, which are read like tables, each with the table that it sums.
+    totals: BTreeMap<String, String>,
 }
 
 impl Typed {
@@ -45,7 +48,12 @@ impl Typed {
                 typed.of_numbers.insert(name.clone());
             }
             typed.variants.extend(variants_in(&table));
+            for (total, key_type) in Expected::of(&table).totals() {
+                typed.totals.insert(total.clone(), name.clone());
+                typed.key_types.insert(total, key_type);
+            }
             let indexes = table.indexes.into_iter().map(|index| index.name);
+            let indexes = indexes.filter(|index| !typed.totals.contains_key(index));
             typed.indexes.insert(name.clone(), indexes.collect());
             typed.key_types.insert(name, table.key_description);
         }
@@ -56,6 +64,17 @@ impl Typed {
     pub(crate) async fn for_clients(database: &Plimsoll) -> Self {
         let mut typed = Self::of(database).await;
         typed.of_numbers.clear();
+        typed
+    }
+
+    /// The same for a write. A client whose scope hides the catalog cannot learn the keys of an
+    /// empty table from its rows, so this also knows the table if the program has it.
+    pub async fn for_writing(database: &Plimsoll, table: &str) -> Self {
+        let mut typed = Self::of(database).await;
+        if let Some(own) = database.registry().tables().find(|own| own.name() == table) {
+            let known = typed.key_types.entry(table.to_owned());
+            known.or_insert_with(|| own.key_type().0.to_vec());
+        }
         typed
     }
 
@@ -70,31 +89,41 @@ impl Typed {
     /// The `table`, `key` and `value` of a row, and when it `expires` if it does. What is not known of
     /// it comes as bytes, in `raw_key` or `raw_value`. A deletion has neither form of the value.
     pub fn row(&mut self, key: &Key, value: Option<&Value>) -> Json {
-        let (table, annexed) = (name_in(key.as_bytes()), value.and_then(|value| annex_at(key, value)));
-        if let Some((table, annexed)) = table.zip(annexed)
+        let mut json = json!({ "table": name_in(key.as_bytes()) });
+        match self.typed_key(key, value) {
+            Some(key) => json["key"] = json!(key),
+            None => json["raw_key"] = json!(key),
+        }
+        let Some(value) = value else { return json };
+        match self.typed_value(key, value) {
+            Some(value) => json["value"] = json!(value),
+            None => json["raw_value"] = json!(value),
+        }
+        if let Some(expiry) = annex_at(key, value).and_then(|annexed| annexed.expiry) {
+            json["expires"] = json!(expiry.to_string());
+        }
+        json
+    }
+
+    /// The key of a row, if its type is known.
+    pub fn typed_key(&mut self, key: &Key, value: Option<&Value>) -> Option<Datum> {
+        let table = name_in(key.as_bytes())?;
+        if let Some(annexed) = value.and_then(|value| annex_at(key, value))
             && self.key_types.get(table).is_none_or(|known| known != annexed.key_type)
         {
             self.key_types.insert(table.to_owned(), annexed.key_type.to_vec());
         }
-        let mut json = json!({ "table": table });
-        match table.and_then(|table| KeyType(self.key_types.get(table)?).decode(key)) {
-            Some((_, key)) => json["key"] = json!(key),
-            None => json["raw_key"] = json!(key),
+        Some(KeyType(self.key_types.get(table)?).decode(key)?.1)
+    }
+
+    /// The value of a row, if its type is known.
+    pub fn typed_value(&self, key: &Key, value: &Value) -> Option<Datum> {
+        if let Some(datum) = annex_at(key, value).and_then(|_| decode_value(value).ok()) {
+            return Some(datum);
         }
-        match value.map(|value| (value, annexed.and_then(|_| decode_value::<Datum>(value).ok()))) {
-            Some((_, Some(datum))) => json["value"] = json!(datum),
-            Some((value, None)) => match Operator::number(value) {
-                Ok(number) if table.is_some_and(|table| self.of_numbers.contains(table)) => {
-                    json["value"] = json!(number);
-                }
-                _ => json["raw_value"] = json!(value),
-            },
-            None => {}
-        }
-        if let Some(expiry) = annexed.and_then(|annexed| annexed.expiry) {
-            json["expires"] = json!(expiry.to_string());
-        }
-        json
+        let is_number = self.of_numbers.contains(name_in(key.as_bytes())?);
+        let number = Operator::number(value).ok().filter(|_| is_number)?;
+        Some(i128::from(number).into())
     }
 
     /// Whether a table exists: it is registered, or has a row.
@@ -113,6 +142,24 @@ impl Typed {
             Err(ReadError::Refused(Refusal::OutOfScope { .. })) => Ok(true),
             Err(error) => Err(error),
         }
+    }
+
+    /// Why a total cannot be read, if this is one whose build has yet to add some rows.
+    async fn unfinished(
+        &self,
+        (database, mode): (&Plimsoll, ReadMode),
+        name: &str,
+    ) -> Result<Option<String>, ReadError> {
+        let Some(table) = self.totals.get(name) else {
+            return Ok(None);
+        };
+        let indexes = database.row(mode, TABLES, table).await?.unwrap_or_default().indexes;
+        if indexes.iter().any(|index| index.name == name && index.is_ready) {
+            return Ok(None);
+        }
+        Ok(Some(format!(
+            "the build of the total {name:?} has not finished, or has failed; see `plimsoll tables`"
+        )))
     }
 
     /// The type of the keys of a table or index, by its first row or else by the catalog.
@@ -146,6 +193,9 @@ impl Typed {
         table: &str,
         text: &str,
     ) -> Result<Result<Key, String>, ReadError> {
+        if let Some(why) = self.unfinished((database, ReadMode::Strict), table).await? {
+            return Ok(Err(why));
+        }
         let (all, enums) = (range_of(table), self.variants.get(table).cloned().unwrap_or_default());
         let Some(key_type) = self.key_type((database, ReadMode::Strict), table).await? else {
             return Ok(Err(unknown_keys(table)));
@@ -183,6 +233,9 @@ impl Typed {
         if !self.exists(source, table).await? {
             return Ok(Err(format!("there is no table {table:?}; see `plimsoll tables`")));
         }
+        if let Some(why) = self.unfinished(source, table).await? {
+            return Ok(Err(why));
+        }
         if let Some((index, known)) = index.zip(self.indexes.get(table))
             && !known.iter().any(|known| known == index)
         {
@@ -207,6 +260,27 @@ impl Typed {
             })
         };
         Ok(within(range_of(name), bounds, key, String::from))
+    }
+
+    /// Like [`Typed::range`] with only a prefix, after which a string must begin with `text`.
+    pub async fn starting_with(
+        &mut self,
+        source: (&Plimsoll, ReadMode),
+        table: &str,
+        index: Option<&str>,
+        prefix: Option<&str>,
+        text: &str,
+    ) -> Result<Result<KeyRange, String>, ReadError> {
+        let whole = match self.range(source, table, index, [prefix, None, None]).await? {
+            Ok(whole) => whole,
+            Err(why) => return Ok(Err(why)),
+        };
+        let Some(key_type) = self.key_type(source, index.unwrap_or(table)).await? else {
+            return Ok(index.map(range_of).ok_or_else(|| unknown_keys(table)));
+        };
+        Ok(key_type.starting_with(whole.start(), text).ok_or_else(|| {
+            format!("no string comes next in a key of type {key_type}; give all parts before the string as the prefix")
+        }))
     }
 }
 

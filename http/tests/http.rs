@@ -4,17 +4,20 @@
 
 mod arguments;
 mod batch;
+mod dates;
 mod effects;
 mod figures;
 mod functions;
 mod grouped;
 mod guards;
+mod history;
 mod live;
 #[allow(dead_code, reason = "each test binary uses a part of it")]
 #[path = "../../tests/loopback/mod.rs"]
 mod loopback;
 mod overview;
 mod reads;
+mod rows;
 mod semantics;
 #[path = "../../tests/shape/mod.rs"]
 mod shape;

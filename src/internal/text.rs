@@ -114,6 +114,15 @@ pub fn columns(rows: &[impl AsRef<[String]>], right_aligned: &[usize]) -> String
     text
 }
 
+/// The text of a source in UTF-8. That passes through unchecked, because the decoder would replace
+/// invalid bytes silently.
+pub fn decoded<R: Read>(source: R) -> DecodeReaderBytes<R, Vec<u8>> {
+    DecodeReaderBytesBuilder::new()
+        .utf8_passthru(true)
+        .strip_bom(true)
+        .build(source)
+}
+
 /// The lines of a source of any size, without their endings. An error names its line, and is the
 /// last item.
 #[derive(Debug)]
@@ -128,13 +137,8 @@ pub struct Lines<R> {
 impl<R: Read> Lines<R> {
     /// Reads nothing before the first line is asked for.
     pub fn new(source: R) -> Self {
-        // UTF-8 passes through undecoded, because the decoder would replace invalid bytes silently.
-        let decoded = DecodeReaderBytesBuilder::new()
-            .utf8_passthru(true)
-            .strip_bom(true)
-            .build(source);
         Self {
-            source: BufReader::new(decoded),
+            source: BufReader::new(decoded(source)),
             number: 0,
             is_after_cr: false,
             has_failed: false,

@@ -113,7 +113,7 @@ pub(super) async fn client(cluster: &Cluster, number: u32) -> Plimsoll {
 }
 
 pub(super) async fn close(nodes: Vec<Plimsoll>) {
-    join_all(nodes.into_iter().map(async |node| node.shutdown().await)).await;
+    join_all(nodes.into_iter().map(Plimsoll::shutdown)).await;
 }
 
 pub(super) async fn until(what: &str, mut has_happened: impl AsyncFnMut() -> bool) {

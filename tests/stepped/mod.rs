@@ -63,11 +63,10 @@ impl Stepped {
         for table in self.tables.values() {
             registry.table(table.clone()).unwrap();
         }
-        self.evaluate(
-            registry.register::<T>().unwrap(),
-            ThunkId::of::<T>(),
-            encode_value(thunk).unwrap(),
-        )
+        if !registry.contains(&ThunkId::of::<T>()) {
+            registry.register::<T>().unwrap();
+        }
+        self.evaluate(&registry, ThunkId::of::<T>(), encode_value(thunk).unwrap())
     }
 
     /// Enters a table into the catalog, with the first batch of its build.
@@ -133,7 +132,10 @@ impl Stepped {
     }
 
     fn evaluate(&mut self, registry: &Registry, thunk: ThunkId, arguments: Value) -> Result<(), String> {
-        let call = Submitted::new(thunk, arguments, Keys::Declared);
+        let call = match Order::is_given_by(&thunk) {
+            true => Submitted::bare(thunk, arguments),
+            false => Submitted::new(thunk, arguments, Keys::Declared),
+        };
         let mut record = admit_submitted(registry, Plimsoll::new_id(), call).unwrap();
         stamp_as_of(self.level, &mut record);
         // A real database does not go on with a build before it declares the table again.

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use proptest::strategy::Just;
 use uuid::Uuid;
 
-fn encoding<K: TableKey>(key: &K) -> Vec<u8> {
+pub(super) fn encoding<K: TableKey>(key: &K) -> Vec<u8> {
     let mut bytes = Vec::new();
     K::encode(key.borrowed(), &mut bytes);
     bytes
@@ -18,7 +18,7 @@ fn encoding<K: TableKey>(key: &K) -> Vec<u8> {
 
 /// What holds of one value: it comes back and leaves what follows it, and with its end cut off it
 /// is refused.
-fn check_one<K: TableKey + PartialEq + Debug>(key: &K) {
+pub(super) fn check_one<K: TableKey + PartialEq + Debug>(key: &K) {
     let bytes = encoding(key);
     let followed = [bytes.as_slice(), &[0xff, 0]].concat();
     let mut rest = followed.as_slice();
@@ -31,7 +31,7 @@ fn check_one<K: TableKey + PartialEq + Debug>(key: &K) {
 }
 
 /// What holds of two values: their bytes are in their order, and neither begins the other.
-fn check_two<K: TableKey + Ord + Debug>(one: &K, other: &K) {
+pub(super) fn check_two<K: TableKey + Ord + Debug>(one: &K, other: &K) {
     let (bytes, other_bytes) = (encoding(one), encoding(other));
     assert_eq!(bytes.cmp(&other_bytes), one.cmp(other), "{one:?} and {other:?}");
     assert_eq!(
@@ -42,7 +42,7 @@ fn check_two<K: TableKey + Ord + Debug>(one: &K, other: &K) {
 }
 
 /// Any bytes are refused, or are what their value is encoded to.
-fn check_bytes<K: TableKey + Debug>(bytes: &[u8]) {
+pub(super) fn check_bytes<K: TableKey + Debug>(bytes: &[u8]) {
     let mut rest = bytes;
     if let Ok(key) = K::decode(&mut rest) {
         let read = &bytes[..bytes.len() - rest.len()];

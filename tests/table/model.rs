@@ -1,6 +1,8 @@
 //! Random writes, deletions in batches, expiry, deploys with other types and indexes, and crashes,
 //! against a plain map. After each step every reader must agree with it at its own timestamp.
 
+mod derived;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

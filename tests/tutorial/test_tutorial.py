@@ -127,4 +127,8 @@ def test_the_cluster_loses_a_node_and_is_deployed_and_rolled_back(shell, visit, 
             expect(seat(page, number)).to_have_text(f"{number} sold {name}")
         (tmp_path / "seen").touch()
         assert commands.wait(90) == 0
-    assert re.search(r'"dee".*"sold_at_ms": ?\d{13}', (tmp_path / "output").read_text())
+    output = (tmp_path / "output").read_text()
+    assert re.search(r'^read +shop.tickets 2 .*"bob"', output, re.MULTILINE)
+    assert (tmp_path / "long-name.json").exists()
+    assert re.search(r"^differs +shop.give .*panicked: .* -> committed", output, re.MULTILINE)
+    assert re.search(r'"dee".*"sold_at_ms": ?\d{13}', output)

@@ -5,6 +5,7 @@ pub(crate) mod access;
 pub(crate) mod contents;
 mod fields;
 pub(crate) mod input;
+pub(crate) mod lease;
 pub(crate) mod script;
 pub(crate) mod shown;
 pub(crate) mod source;
@@ -28,6 +29,14 @@ pub(crate) trait Ask {
 /// Connects to the cluster and runs the command.
 pub(crate) fn run(command: &impl Ask, thunks: &Registry) -> Result<Answer, Failure> {
     with_database(command.access(), thunks, async |database| command.ask(database).await)
+}
+
+/// The same for a command that may write typed rows, for which this program needs no table.
+pub(crate) fn run_with_rows(command: &impl Ask, mut thunks: Registry) -> Result<Answer, Failure> {
+    thunks
+        .add_put_rows()
+        .map_err(|error| Failure::Failed(error.to_string()))?;
+    run(command, &thunks)
 }
 
 /// Connects to the cluster and does this with it.

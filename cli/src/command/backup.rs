@@ -83,7 +83,7 @@ pub(crate) struct RestoreArguments {
     access: Access,
 }
 
-fn moment(text: &str) -> Result<Hlc, String> {
+pub(super) fn moment(text: &str) -> Result<Hlc, String> {
     text.parse().or_else(|_| {
         let time = DateTime::parse_from_rfc3339(text)
             .ok()

@@ -1,44 +1,74 @@
-//! `export`: keys and values as lines of JSON, for other programs.
+//! `export`: keys and values, or the rows of tables, for other programs.
 
-use std::io::{self, IsTerminal};
+mod csv;
+mod output;
+
 use std::ops::Not;
+use std::path::PathBuf;
 
-use clap::Args;
-use plimsoll::key::{Key, Value};
+use clap::{Args, ValueEnum};
+use plimsoll::Plimsoll;
+use plimsoll::Refusal;
+use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::query::{ReadMode, Scan};
 use plimsoll::runtime::ReadError;
+use plimsoll::table::catalog::TABLES;
 use plimsoll::thunk::Registry;
+use plimsoll_core::thunk::interface::Interface;
 use plimsoll_http::typed::Typed;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::read::Span;
-use super::{Failure, print, say};
+use self::csv::Csv;
+use self::output::Output;
+use super::read::Bounds;
+use super::{Failure, say};
+use crate::ask::lease::Leased;
 use crate::ask::shown::{Form, json_line};
 use crate::ask::source::Source;
 
 const EXPORT: &str = "\
 Each line is an object: {\"key\": \"a\", \"value\": \"1\"}. Bytes that are not text are written as
-{\"hex\": \"00ff\"}. Lines are in key order and come from one snapshot, which is printed to standard
-error. A snapshot is kept for at least 30 s; if an export takes longer, use `plimsoll backup`.
-The first line also has \"first\": true, and the last one \"last\": true, so that `import` notices a
-file that is cut off.
+{\"hex\": \"00ff\"}. The first line also has \"first\": true, and the last one \"last\": true, so that
+`import` notices a file that is cut off.
 
-With --table, rows are printed with their types for other programs; `import` cannot read those.";
+With --table, rows are printed with their types, for other programs and for `import --table`.
 
-/// How much is printed at a time.
-const PRINT_BYTES: usize = 64 << 10;
+Lines are in key order and come from one snapshot, which is printed to standard error. It lasts for
+up to an hour, unless the reader pauses for 10 minutes; beyond that, use `plimsoll backup`.";
 
-/// Print keys and values as JSON Lines.
+/// So many rows of a table can add columns to its CSV header.
+const FIRST_ROWS: usize = 100;
+
+/// Print keys and values as JSON Lines, or tables also as CSV.
 #[derive(Args)]
 #[command(after_help = EXPORT)]
 pub(crate) struct ExportArguments {
+    /// Only the rows of this table, with their types. The flag may be repeated.
+    #[arg(long = "table", value_name = "NAME", conflicts_with_all = ["prefix", "from", "to", "hex"])]
+    tables: Vec<String>,
+    /// The format of the rows. Default: jsonl.
+    #[arg(long, value_name = "FORMAT", requires = "tables")]
+    format: Option<Format>,
+    /// Write a new file for each table into this directory, such as `payments.csv`.
+    #[arg(long, value_name = "DIR", requires = "tables")]
+    out: Option<PathBuf>,
     #[command(flatten)]
-    span: Span,
+    bounds: Bounds,
     #[command(flatten)]
     form: Form,
     #[command(flatten)]
     source: Source,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Format {
+    /// One JSON object on each line.
+    Jsonl,
+    /// CSV for PostgreSQL, DuckDB and `import`, in which every text is unchanged.
+    Csv,
+    /// CSV in which a text that would be a formula begins with an apostrophe.
+    Spreadsheet,
 }
 
 /// One line, which `import` reads too.
@@ -54,44 +84,148 @@ pub(super) struct Row {
     pub(super) last: bool,
 }
 
-/// Prints all rows of the range.
 pub(crate) fn run(arguments: &ExportArguments, thunks: &Registry) -> Result<(), Failure> {
+    if arguments.format() != Format::Jsonl && arguments.tables.len() > 1 && arguments.out.is_none() {
+        let why = "CSV needs a file for each table; pass --out DIR";
+        return Err(Failure::Usage(why.to_owned()));
+    }
     arguments.source.with(thunks, async |database| {
-        let range = arguments.span.range(database, arguments.form).await?;
-        let failed = |error: ReadError| Failure::Failed(error.to_string());
-        let snapshot = database.snapshot(ReadMode::Strict).await.map_err(failed)?;
-        let mut entries = snapshot.scan(Scan::forward(range, usize::MAX));
-        let (mut lines, mut rows) = (Vec::new(), 0_u64);
-        let is_terminal = io::stdout().is_terminal();
-        let mut typed = match arguments.span.table {
-            Some(_) => Some(Typed::of(database).await),
-            None => None,
+        if arguments.tables.is_empty() {
+            let range = arguments.bounds.range(arguments.form).map_err(Failure::Usage)?;
+            return export_keys(database, range).await;
+        }
+        arguments.export_tables(database, thunks).await
+    })
+}
+
+async fn export_keys(database: &Plimsoll, range: KeyRange) -> Result<(), Failure> {
+    let leased = Leased::take(database, ReadMode::Strict).await?;
+    let mut entries = leased.snapshot.scan(Scan::forward(range, usize::MAX));
+    let mut output = Output::standard();
+    let mut rows = 0;
+    let mut next = leased.next(&mut entries).await?;
+    while let Some((key, found)) = next {
+        next = leased.next(&mut entries).await?;
+        let row = Row {
+            key,
+            value: found.value,
+            first: rows == 0,
+            last: next.is_none(),
         };
-        let mut next = entries.next().await.map_err(failed)?;
-        while let Some((key, found)) = next {
-            next = entries.next().await.map_err(failed)?;
-            let row = Row {
-                key,
-                value: found.value,
-                first: rows == 0,
-                last: next.is_none(),
-            };
-            if let Some(typed) = &mut typed {
-                lines.extend(json_line(&typed.row(&row.key, Some(&row.value))).bytes());
-            } else if is_terminal {
-                lines.extend(json_line(&json!(row)).bytes());
-            } else {
-                serde_json::to_writer(&mut lines, &row).expect("keys and values have a form in JSON");
-                lines.push(b'\n');
-            }
-            rows += 1;
-            if lines.len() >= PRINT_BYTES {
-                print(&lines)?;
-                lines.clear();
+        let line = match output.is_terminal() {
+            true => json_line(&json!(row)),
+            false => serde_json::to_string(&row).expect("keys and values have a form in JSON") + "\n",
+        };
+        output.write(&line).await?;
+        rows += 1;
+    }
+    output.flush().await?;
+    report(rows, &leased);
+    Ok(())
+}
+
+impl ExportArguments {
+    fn format(&self) -> Format {
+        self.format.unwrap_or(Format::Jsonl)
+    }
+
+    async fn export_tables(&self, database: &Plimsoll, thunks: &Registry) -> Result<(), Failure> {
+        let mut typed = Typed::of(database).await;
+        let mut ranges: Vec<(&str, KeyRange)> = Vec::new();
+        for table in &self.tables {
+            // A table must exist, because a misspelt one would pass for an empty one.
+            let range = typed.range((database, ReadMode::Strict), table, None, [None; 3]).await;
+            let range = range.map_err(not_read)?.map_err(Failure::Failed)?;
+            if ranges.iter().all(|(earlier, _)| earlier != table) {
+                ranges.push((table, range));
             }
         }
-        print(&lines)?;
-        say(format_args!("{rows} rows, as they were at {}", snapshot.at()));
+        let extension = if self.format() == Format::Jsonl { "jsonl" } else { "csv" };
+        let open = |(table, _): &(&str, KeyRange)| match &self.out {
+            Some(directory) => Output::of_table(directory, table, extension),
+            None => Ok(Output::standard()),
+        };
+        let mut outputs = ranges.iter().map(open).collect::<Result<Vec<_>, _>>()?;
+
+        let interface = (self.format() != Format::Jsonl).then(|| Interface::converted(thunks, &|_| false, &[]));
+        let leased = Leased::take(database, ReadMode::Strict).await?;
+        let mut rows = 0;
+        for ((table, range), output) in ranges.into_iter().zip(&mut outputs) {
+            let export = TableExport {
+                leased: &leased,
+                typed: &mut typed,
+                scan: Scan::forward(range, usize::MAX),
+                output,
+            };
+            rows += match &interface {
+                Some(interface) => export.csv(table, interface, self.format()).await?,
+                None => export.json_lines().await?,
+            };
+            output.flush().await?;
+        }
+        outputs.into_iter().try_for_each(Output::finish)?;
+        report(rows, &leased);
         Ok(())
-    })
+    }
+}
+
+/// The export of one table. Its methods return the number of rows.
+struct TableExport<'a> {
+    leased: &'a Leased,
+    typed: &'a mut Typed,
+    scan: Scan,
+    output: &'a mut Output,
+}
+
+impl TableExport<'_> {
+    async fn json_lines(self) -> Result<u64, Failure> {
+        let mut entries = self.leased.snapshot.scan(self.scan);
+        let mut rows = 0;
+        while let Some((key, found)) = self.leased.next(&mut entries).await? {
+            let row = self.typed.row(&key, Some(&found.value));
+            self.output.write(&json_line(&row)).await?;
+            rows += 1;
+        }
+        Ok(rows)
+    }
+
+    async fn csv(self, table: &str, interface: &Interface, format: Format) -> Result<u64, Failure> {
+        let state = match self.leased.snapshot.row(TABLES, table).await {
+            Err(ReadError::Refused(Refusal::OutOfScope { .. })) => None,
+            state => state.map_err(not_read)?,
+        };
+        let mut entries = self.leased.snapshot.scan(self.scan);
+        let mut first = Vec::new();
+        while first.len() < FIRST_ROWS
+            && let Some((key, found)) = self.leased.next(&mut entries).await?
+        {
+            first.push((key, found.value));
+        }
+        let csv = Csv::new(table, state.as_ref(), &first, interface, format == Format::Spreadsheet);
+        self.output.write(&csv.header()).await?;
+        let mut first = first.into_iter();
+        let mut rows = 0;
+        loop {
+            let next = match first.next() {
+                Some(row) => Some(row),
+                None => self
+                    .leased
+                    .next(&mut entries)
+                    .await?
+                    .map(|(key, found)| (key, found.value)),
+            };
+            let Some((key, value)) = next else { return Ok(rows) };
+            let line = csv.line(self.typed, &key, &value).map_err(Failure::Failed)?;
+            self.output.write(&line).await?;
+            rows += 1;
+        }
+    }
+}
+
+fn report(rows: u64, leased: &Leased) {
+    say(format_args!("{rows} rows, as they were at {}", leased.snapshot.at()));
+}
+
+fn not_read(error: ReadError) -> Failure {
+    Failure::Failed(error.to_string())
 }

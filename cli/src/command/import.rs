@@ -2,14 +2,17 @@
 
 mod batches;
 mod comparison;
+mod history;
 mod indexed;
+mod rows;
 
 use std::path::PathBuf;
 
 use clap::Args;
-use plimsoll::key::Value;
+use plimsoll::key::{Key, Value};
 use plimsoll::runtime::ReadError;
 use plimsoll::{Plimsoll, Refusal};
+use plimsoll_core::key::history::row_in;
 use plimsoll_core::thunk::administer::Administer;
 use plimsoll_core::thunk::protected::is_protected;
 use plimsoll_core::thunk::{Put, Restoring};
@@ -19,7 +22,9 @@ use tokio::task::JoinSet;
 
 use self::batches::{Batch, Batches};
 use self::comparison::{Comparison, Spool};
+use self::history::Histories;
 use self::indexed::{IndexedTables, Tally};
+use self::rows::RowsArguments;
 use super::{Answer, Failure, say};
 use crate::ask::Ask;
 use crate::ask::access::Access;
@@ -36,12 +41,16 @@ conflict. Lines without the marks of an export are written like `plimsoll put`.
 
 A table with indexes must be empty, or have these very rows. The catalog and the jobs of an export
 are written last, and only if every line is good. No job runs while those or an indexed table are
-written.";
+written.
+
+With --table, the input has typed rows, as CSV with a header or as JSON Lines. All of it is checked
+before anything is written, for which a pipe is kept in TMPDIR. A row that is stored already is
+skipped, so an interrupted import can be run again.";
 
 /// How many transactions run at a time.
 const TRANSACTIONS: usize = 16;
 
-/// Write keys and values from JSON Lines.
+/// Write keys and values from JSON Lines, or the rows of a table also from CSV.
 #[derive(Args)]
 #[command(after_help = ABOUT)]
 pub(crate) struct ImportArguments {
@@ -59,6 +68,8 @@ pub(crate) struct ImportArguments {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
+    rows: RowsArguments,
+    #[command(flatten)]
     access: Access,
 }
 
@@ -68,6 +79,9 @@ impl Ask for ImportArguments {
     }
 
     async fn ask(&self, database: &Plimsoll) -> Result<Answer, Failure> {
+        if let Some(table) = &self.rows.table {
+            return self.rows.import(database, table, &self.file, self.dry_run).await;
+        }
         let input = Input::open(&self.file)?;
         let marker = Marker::read(database).await.map_err(Failure::Failed)?;
         let indexed = IndexedTables::read(database, marker.is_set).await;
@@ -149,6 +163,10 @@ impl ImportArguments {
         mut batches: Batches,
         is_export: bool,
     ) -> Result<Answer, Failure> {
+        let histories = Histories::read(database, is_export).await;
+        let histories = histories.map_err(|error| Failure::Failed(error.to_string()))?;
+        // The entries of histories are too many to keep until the end.
+        let comes_last = |key: &Key| is_protected(key) && row_in(key).is_none();
         let mut tally = Tally::default();
         let (mut under_way, mut written, mut failed) = (JoinSet::new(), 0, 0);
         let (mut is_reading, mut problem, mut protected) = (true, None, Vec::new());
@@ -157,15 +175,17 @@ impl ImportArguments {
             tokio::select! {
                 batch = batches.next(), if is_reading && under_way.len() < TRANSACTIONS => match batch {
                     Some(Ok(mut entries)) => {
-                        let own: Batch = entries.extract_if(.., |(key, _)| is_protected(key)).collect();
+                        let own: Batch = entries.extract_if(.., |(key, _)| comes_last(key)).collect();
                         protected.extend((!own.is_empty()).then_some(own));
                         tally.add(&entries);
                         let count = entries.len();
                         let of_tables = entries.extract_if(.., |(key, _)| indexed.has(key)).collect();
                         match marker.prepare(database, indexed, of_tables).await {
                             Ok(of_tables) => {
-                                let database = database.clone();
-                                under_way.spawn(async move { (count, write(&database, entries, of_tables).await.err()) });
+                                let (database, histories) = (database.clone(), histories.clone());
+                                under_way.spawn(async move {
+                                    (count, write(&database, &histories, entries, of_tables).await.err())
+                                });
                             }
                             Err(why) => (is_reading, problem) = (false, Some(why)),
                         }
@@ -223,7 +243,9 @@ async fn may_have_data(database: &Plimsoll) -> Result<bool, Failure> {
 }
 
 /// Writes one batch. Only privileged code may write the keys of indexed tables.
-async fn write(database: &Plimsoll, entries: Batch, of_tables: Batch) -> Result<(), String> {
+async fn write(database: &Plimsoll, histories: &Histories, entries: Batch, of_tables: Batch) -> Result<(), String> {
+    let entries = histories.load(database, entries).await?;
+    let of_tables = histories.load(database, of_tables).await?;
     if !entries.is_empty() {
         let put = database.submit(&Put { entries }).await;
         put.map_err(|error| error.to_string())?;
@@ -290,6 +312,7 @@ impl Marker {
         for entries in batches {
             self.set(database).await?;
             let count = entries.len();
+            let entries = Histories::default().load(database, entries).await?;
             load(database, entries).await?;
             *written += count;
         }

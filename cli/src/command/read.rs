@@ -15,6 +15,7 @@ use serde_json::json;
 
 use super::times::RowLines;
 use super::{Answer, Failure, say};
+use crate::ask::lease::Leased;
 use crate::ask::shown::{Form, Found};
 use crate::ask::source::Source;
 
@@ -54,7 +55,7 @@ pub(super) struct Span {
 }
 
 #[derive(Args)]
-struct Bounds {
+pub(super) struct Bounds {
     /// Only keys with this prefix.
     #[arg(long, value_name = "P", allow_negative_numbers = true, conflicts_with_all = ["from", "to"])]
     prefix: Option<String>,
@@ -76,6 +77,10 @@ pub(crate) struct GetArguments {
     /// Read a row of this table, and print it as JSON. The key is JSON too, such as `7` or `["ann",7]`.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["hex", "number", "raw"])]
     table: Option<String>,
+    /// Read the row as it was at this time, from the table's history: 2026-12-24T18:00:00Z, or a
+    /// snapshot bound.
+    #[arg(long, value_name = "TIME", requires = "table", value_parser = super::backup::moment)]
+    at: Option<Hlc>,
     #[command(flatten)]
     snapshot: Snapshot,
     #[command(flatten)]
@@ -100,12 +105,19 @@ pub(crate) struct ScanArguments {
     index: Option<String>,
     #[command(flatten)]
     bounds: Bounds,
+    /// Only rows in whose key a string begins with this text: the key's first part, or the one
+    /// after those of --prefix.
+    #[arg(long, value_name = "TEXT", requires = "table", conflicts_with_all = ["from", "to"])]
+    starting_with: Option<String>,
     /// Read from the last key to the first.
     #[arg(long)]
     reverse: bool,
     /// Maximum number of entries.
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
+    /// Only count the entries, however many there are.
+    #[arg(long, conflicts_with_all = ["limit", "reverse"])]
+    count: bool,
     #[command(flatten)]
     snapshot: Snapshot,
     #[command(flatten)]
@@ -129,14 +141,24 @@ impl GetArguments {
             .await
             .map_err(not_read)?
             .map_err(Failure::Usage)?;
-        let Rows { at, answer } = database
-            .read(self.snapshot.mode, Query::keys([key.clone()]))
-            .await
-            .map_err(not_read)?;
-        let found = answer.keys.into_iter().next().flatten();
-        let mut json = typed.row(&key, found.as_ref().map(|found| &found.value));
+        let mode = self.snapshot.mode;
+        let mut timestamp = None;
+        let (at, found) = match self.at {
+            Some(at) => (at, database.stored_row_at(mode, &key, at).await.map_err(not_read)?),
+            None => {
+                let rows = database.read(mode, Query::keys([key.clone()])).await;
+                let Rows { at, answer } = rows.map_err(not_read)?;
+                let found = answer.keys.into_iter().flatten().next();
+                timestamp = found.as_ref().map(|found| found.timestamp);
+                (at, found.map(|found| found.value))
+            }
+        };
+        let mut json = typed.row(&key, found.as_ref());
         let line = RowLines::new(thunks, Some(table)).line(&json);
         json["at"] = json!(at.to_string());
+        if let Some(timestamp) = timestamp {
+            json["timestamp"] = json!(timestamp.to_string());
+        }
         Ok(match found {
             Some(_) => Answer::new(line, json),
             None => Answer::new("", json).absent(format!("there is nothing at {key}")),
@@ -182,7 +204,7 @@ impl Span {
 }
 
 impl Bounds {
-    fn range(&self, form: Form) -> Result<KeyRange, String> {
+    pub(super) fn range(&self, form: Form) -> Result<KeyRange, String> {
         let key = |text: &String| form.key(text);
         if let Some(prefix) = &self.prefix {
             return Ok(KeyRange::prefix(key(prefix)?));
@@ -205,6 +227,27 @@ impl ScanArguments {
     pub(crate) fn run(&self, thunks: &Registry) -> Result<Answer, Failure> {
         self.source
             .with(thunks, async |database| self.ask(database, thunks).await)
+    }
+
+    async fn count(&self, database: &Plimsoll, range: KeyRange) -> Result<Answer, Failure> {
+        let leased = Leased::take(database, self.snapshot.mode).await?;
+        let scan = Scan::forward(range, usize::MAX);
+        let mut count = 0;
+        if let (Some(table), Some(_)) = (&self.table, &self.index) {
+            let mut walk = Walk::new(table, scan, true);
+            while let Some(query) = walk.query() {
+                let answer = leased.read(query).await?;
+                let found = walk.take(answer.keys, answer.ranges);
+                count += found.map_err(|stuck| Failure::Failed(stuck.to_string()))?.len();
+            }
+        } else {
+            let mut entries = leased.snapshot.scan(scan);
+            while leased.next(&mut entries).await?.is_some() {
+                count += 1;
+            }
+        }
+        let json = json!({ "at": leased.snapshot.at().to_string(), "count": count });
+        Ok(Answer::new(format!("{count}\n"), json))
     }
 
     /// The entries with their snapshot. One more than the limit shows whether there are more.
@@ -235,14 +278,20 @@ impl ScanArguments {
             Some(table) => {
                 let (typed, Bounds { prefix, from, to }) = (typed.insert(Typed::of(database).await), &self.bounds);
                 let (source, bounds) = ((database, self.snapshot.mode), [prefix, from, to].map(Option::as_deref));
-                typed
-                    .range(source, table, self.index.as_deref(), bounds)
-                    .await
-                    .map_err(not_read)?
+                let index = self.index.as_deref();
+                let range = match &self.starting_with {
+                    Some(text) => typed.starting_with(source, table, index, prefix.as_deref(), text).await,
+                    None => typed.range(source, table, index, bounds).await,
+                };
+                range.map_err(not_read)?
             }
             None => self.bounds.range(self.found.form),
         };
-        let (at, mut entries) = self.read(database, range.map_err(Failure::Usage)?).await?;
+        let range = range.map_err(Failure::Usage)?;
+        if self.count {
+            return self.count(database, range).await;
+        }
+        let (at, mut entries) = self.read(database, range).await?;
         let limit = self.limit as usize;
         let is_more = entries.len() > limit;
         entries.truncate(limit);

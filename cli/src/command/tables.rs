@@ -14,6 +14,7 @@ use plimsoll::table::catalog::{self, TABLES, TableState};
 use plimsoll::thunk::Registry;
 use plimsoll_core::codec::{Annexed, Datum, decode_value};
 use plimsoll_core::feed::access::feeds;
+use plimsoll_core::table::checking::Expected;
 use plimsoll_core::table::own::has_failed;
 use plimsoll_core::table::{KeyType, name_in, range_of};
 use plimsoll_engine::client::consumer::lag::{FeedLag, lags};
@@ -183,6 +184,8 @@ impl Listed {
         lines.extend((!self.fields.is_empty()).then(|| format!("fields {}", self.fields.join(", "))));
         lines.extend(self.state.is_none().then(|| "not registered".to_owned()));
         if let Some(state) = &self.state {
+            let expected = Expected::of(state);
+            lines.extend(expected.parents().map(|parent| format!("refers to {parent}")));
             for index in &state.indexes {
                 let how = if index.is_ready {
                     "ready"
@@ -191,7 +194,12 @@ impl Listed {
                 } else {
                     "failed"
                 };
-                lines.push(format!("index {}: {how}", index.name));
+                let kind = if expected.is_total(&index.name) {
+                    "total"
+                } else {
+                    "index"
+                };
+                lines.push(format!("{kind} {}: {how}", index.name));
             }
             lines.extend(
                 state

@@ -9,8 +9,10 @@ use plimsoll::internal::text;
 use plimsoll::limits::{EVALUATION_COST_MAX, RECORD_BYTES_MAX, VALUE_BYTES_MAX};
 use plimsoll::runtime::Committed;
 use plimsoll::thunk::{Gave, Operation, Operations, Operator, Put, Written};
+use plimsoll_core::table::put_rows::Request;
 use serde_json::{Map, Value, json};
 
+use super::update::{Condition, RowWrite};
 use super::{Answer, Failure, say};
 use crate::ask::Ask;
 use crate::ask::access::Access;
@@ -47,11 +49,12 @@ A number is stored in eight bytes, not as text, so `add c 1` after `put c 7` abo
 compute a value from what it read; for that, write a thunk, a function in a program that links the
 library. A transaction is limited to 1 MiB and 10,000 keys.";
 
-/// Write one key.
+/// Write one key, or a row of a table.
 #[derive(Args)]
 #[command(after_help = EXIT_STATUS)]
 pub(crate) struct PutArguments {
     /// The key.
+    #[arg(allow_negative_numbers = true)]
     key: String,
     /// The value.
     #[arg(allow_negative_numbers = true, required_unless_present = "file")]
@@ -59,6 +62,11 @@ pub(crate) struct PutArguments {
     /// Read the value from a file, byte for byte; `-` is standard input.
     #[arg(long, value_name = "FILE", conflicts_with = "value")]
     file: Option<PathBuf>,
+    /// Write a whole row of this table, with its index entries. The key and the value are JSON.
+    #[arg(long, value_name = "NAME", conflicts_with = "hex")]
+    table: Option<String>,
+    #[command(flatten)]
+    condition: Condition,
     #[command(flatten)]
     form: Form,
     #[command(flatten)]
@@ -92,6 +100,17 @@ impl Ask for PutArguments {
     }
 
     async fn ask(&self, database: &Plimsoll) -> Result<Answer, Failure> {
+        if let Some(table) = &self.table {
+            let write = RowWrite {
+                table,
+                key: &self.key,
+                json: &self.json()?,
+                request: Request::Put,
+                condition: self.condition,
+                identity: self.identity,
+            };
+            return write.submit(database).await;
+        }
         let key = self.form.key(&self.key).map_err(Failure::Usage)?;
         let value = self.value()?;
         let entries = vec![(key, value)];
@@ -101,6 +120,14 @@ impl Ask for PutArguments {
 }
 
 impl PutArguments {
+    fn json(&self) -> Result<String, Failure> {
+        let Some(path) = &self.file else {
+            return Ok(self.value.clone().unwrap_or_default());
+        };
+        let Input { name, source } = Input::open(path)?;
+        text::read_from(source, 4 * RECORD_BYTES_MAX).map_err(|error| Failure::Usage(format!("{name}: {error}")))
+    }
+
     fn value(&self) -> Result<plimsoll::key::Value, Failure> {
         match (&self.value, &self.file) {
             (Some(value), _) => self.form.value(value).map_err(Failure::Usage),

@@ -4,10 +4,13 @@ use std::backtrace::{Backtrace, BacktraceStatus};
 use std::fmt;
 use std::io::{self, IsTerminal, Write};
 use std::str::FromStr;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::ValueEnum;
 use plimsoll::text::escaped;
+use plimsoll_core::thunk::running::{self, RunningCall};
 use serde::Deserialize;
+use serde_json::json;
 use tracing::{Level, Metadata};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -92,7 +95,10 @@ impl<'w> FormatFields<'w> for EscapedFields {
 
 /// Takes each event in one write.
 #[derive(Clone, Copy)]
-struct Sink(fn(&[u8]));
+struct Sink {
+    write: fn(&[u8]),
+    form: LogForm,
+}
 
 impl MakeWriter<'_> for Sink {
     type Writer = Self;
@@ -103,7 +109,10 @@ impl MakeWriter<'_> for Sink {
 
     fn make_writer_for(&self, event: &Metadata<'_>) -> Self {
         match *event.level() {
-            Level::ERROR => Self(stderr::write_urgently),
+            Level::ERROR => Self {
+                write: stderr::write_urgently,
+                ..*self
+            },
             _ => *self,
         }
     }
@@ -111,7 +120,10 @@ impl MakeWriter<'_> for Sink {
 
 impl Write for Sink {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        self.0(line);
+        match running::current().filter(|call| !call.has_span) {
+            Some(call) => (self.write)(&with_call(line, call, self.form)),
+            None => (self.write)(line),
+        }
         Ok(line.len())
     }
 
@@ -120,11 +132,27 @@ impl Write for Sink {
     }
 }
 
+/// Adds the call to a line that its thunk has logged. A span would do that too, but would cost every
+/// call that logs nothing.
+fn with_call(line: &[u8], RunningCall { thunk, id, .. }: RunningCall, form: LogForm) -> Vec<u8> {
+    let line = line.trim_ascii_end();
+    let thunk = json!(thunk);
+    match (form, line.strip_suffix(b"}")) {
+        (LogForm::Json, Some(members)) => {
+            [members, format!(",\"thunk\":{thunk},\"id\":\"{id}\"}}\n").as_bytes()].concat()
+        }
+        _ => [line, format!(" thunk={thunk} id={id}\n").as_bytes()].concat(),
+    }
+}
+
 /// From now on the log of this process goes to standard error, without waiting for its reader.
 pub(crate) fn begin(filter: &LogFilter, form: LogForm) -> Result<(), Failure> {
     stderr::detach().map_err(|error| Failure::Failed(format!("cannot start the thread of the log: {error}")))?;
     let log = registry().with(filter.0.clone());
-    let to = layer().with_writer(Sink(stderr::write));
+    let to = layer().with_writer(Sink {
+        write: stderr::write,
+        form,
+    });
     let set = match form {
         LogForm::Human => {
             let to = to.with_ansi(io::stderr().is_terminal());
@@ -133,6 +161,15 @@ pub(crate) fn begin(filter: &LogFilter, form: LogForm) -> Result<(), Failure> {
         LogForm::Json => log.with(to.json()).try_init(),
     };
     set.map_err(|error| Failure::Failed(format!("cannot set up logging: {error}")))
+}
+
+static ARE_THUNKS_SILENT: AtomicBool = AtomicBool::new(false);
+
+/// From now on the hook prints no panic of a thunk, because something else reports those: a node
+/// logs a few of them a minute, each with its call.
+pub(crate) fn silence_panics_of_thunks() {
+    // Where a panic ends the process, nothing else would come to report it.
+    ARE_THUNKS_SILENT.store(cfg!(panic = "unwind"), Ordering::Relaxed);
 }
 
 /// From now on, a panic whose message has control characters is reported with these escaped: a thunk
@@ -147,6 +184,16 @@ pub(crate) fn report_panics() {
     let is_standard = std::ptr::eq(&*before, &*std::panic::take_hook());
     std::panic::set_hook(Box::new(move |panic| {
         let is_plain = panic.payload_as_str().is_none_or(|message| escaped(message) == message);
+        if running::current().is_some() && ARE_THUNKS_SILENT.load(Ordering::Relaxed) {
+            if let Some(location) = panic.location() {
+                running::note_panic_location(location.to_string());
+            }
+            tracing::debug!("{panic}");
+            if is_plain && !is_standard {
+                before(panic);
+            }
+            return;
+        }
         if is_plain && !(is_standard && stderr::is_detached()) {
             return before(panic);
         }

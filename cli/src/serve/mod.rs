@@ -28,6 +28,7 @@ use log::LogForm;
 /// node did not start, or if it stopped without being told to.
 pub(crate) fn run(config: Config, program: Program) -> Result<(), Failure> {
     log::begin(&config.log_level, config.log)?;
+    log::silence_panics_of_thunks();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()

@@ -1,6 +1,7 @@
 //! A program with many kinds of types, for `clients/tests/test_program.py`. With `FORUM_OPAQUE` set,
 //! it also has a table whose rows are only partly known. With `FORUM_FIRST`, it has no
-//! feed. With `FORUM_SENSORS`, it also has UUIDs, floats and a second type named `Post`.
+//! feed. With `FORUM_SENSORS`, it also has UUIDs, floats, dates, decimals and a second type named
+//! `Post`.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -206,7 +207,29 @@ mod sensors {
         Ok(f64::NAN)
     }
 
+    #[derive(Clone, Debug, Serialize, Deserialize, Row)]
+    #[row(table = "bills", key = sent)]
+    struct Bill {
+        sent: jiff::Timestamp,
+        #[row(index)]
+        payer: String,
+        due: Option<(jiff::civil::Date, jiff::civil::Time)>,
+        amount: rust_decimal::Decimal,
+    }
+
+    #[thunk(name = "sensors.charge")]
+    fn charge(tx: &mut Evaluation<'_>, bill: Bill, fee: rust_decimal::Decimal) -> Result<Bill, Abort> {
+        let charged = Bill {
+            amount: bill.amount + fee,
+            sent: bill.sent + jiff::SignedDuration::from_nanos(1),
+            ..bill
+        };
+        charged.save(tx)?;
+        Ok(charged)
+    }
+
     pub(super) fn register(registry: &mut Registry) -> Result<(), RegistryError> {
+        registry.table(Bill::TABLE)?.register::<Charge>()?;
         registry.table(Sensor::TABLE)?.feed(MOUNTED)?;
         registry.register::<Mount>()?.register::<Unmount>()?.query::<Mean>()?;
         Ok(())

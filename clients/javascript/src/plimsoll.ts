@@ -31,6 +31,17 @@ export type Bytes = string | { hex: string };
 /** A key or value as an argument. Text is stored as UTF-8. */
 export type Data = Bytes | Uint8Array;
 
+/** A date, as in `2022-06-01`. */
+export type IsoDate = string;
+/** A time of day, as in `12:00:00`. */
+export type IsoTime = string;
+/** A date and time in no time zone, as in `2022-06-01T12:00:00`. */
+export type IsoDateTime = string;
+/** An instant, as in `2022-06-01T12:00:00Z`. It may have nanoseconds, which a `Date` would lose. */
+export type IsoInstant = string;
+/** The digits of a decimal, as in `4.90`, which a `number` might round. */
+export type Decimal = string;
+
 /** A write that a watch reports. The value is null if the key was deleted. */
 export interface Change {
   timestamp: string;
@@ -87,6 +98,8 @@ export interface Update<Output = unknown> {
 export interface Rows {
   table: string;
   index?: string | undefined;
+  /** The start of the string that follows the prefix in a key. */
+  startingWith?: string | undefined;
   from?: readonly unknown[] | undefined;
   /** The rows lie below this. */
   to?: readonly unknown[] | undefined;
@@ -182,6 +195,10 @@ function keyPath(key: Uint8Array): string {
   return `/v1/kv/${hex(key)}?hex=true`;
 }
 
+function rowPath(table: string, key: unknown): string {
+  return `/v1/kv/${encodeURIComponent(stringify(key) ?? "")}?table=${encodeURIComponent(table)}`;
+}
+
 function queryRequest(name: string, args: unknown, mode: string): [string, Call] {
   const path = `/v1/query/${encodeURIComponent(name)}?mode=${encodeURIComponent(mode)}`;
   const body = stringify(args) ?? "{}";
@@ -190,9 +207,10 @@ function queryRequest(name: string, args: unknown, mode: string): [string, Call]
   return [path, { method: "POST", body, headers: { "Content-Type": "application/json" } }];
 }
 
-function rowsQuery(prefix: unknown, { table, index, from, to, reverse, mode }: Rows): Record<string, string> {
+function rowsQuery(prefix: unknown, { table, index, startingWith, from, to, reverse, mode }: Rows): Record<string, string> {
   const query: Record<string, string> = { table, reverse: String(reverse ?? false), mode: mode ?? "strict" };
   if (index !== undefined) query.index = index;
+  if (startingWith !== undefined) query.starting_with = startingWith;
   for (const [name, bound] of Object.entries({ prefix, from, to })) {
     const text = stringify(bound ?? []) ?? "[]";
     if (text !== "[]") query[name] = text;
@@ -340,6 +358,30 @@ export class Plimsoll<Api = unknown> {
     // The empty key has no path.
     const operations = [{ put: { key: bytes, value: body } }];
     return (await this.#submit("POST", "/v1/txn", stringify({ operations }), id)).timestamp;
+  }
+
+  /** Writes a whole row with its index entries, and returns the transaction's timestamp. */
+  putRow<Name extends NameIn<Api, "tables">>(
+    table: Typed<Api, Name>,
+    key: TypeIn<Api, "tables", Name, "key">,
+    row: TypeIn<Api, "tables", Name, "row">,
+    id?: string,
+  ): Promise<string>;
+  putRow(table: Untyped<Api, string>, key: unknown, row: unknown, id?: string): Promise<string>;
+  async putRow(table: string, key: unknown, row: unknown, id?: string): Promise<string> {
+    return (await this.#submit("PUT", rowPath(table, key), stringify(row), id)).timestamp;
+  }
+
+  /** Replaces these fields of a row, and returns the transaction's timestamp. */
+  updateRow<Name extends NameIn<Api, "tables">>(
+    table: Typed<Api, Name>,
+    key: TypeIn<Api, "tables", Name, "key">,
+    fields: Partial<TypeIn<Api, "tables", Name, "row">>,
+    id?: string,
+  ): Promise<string>;
+  updateRow(table: Untyped<Api, string>, key: unknown, fields: object, id?: string): Promise<string>;
+  async updateRow(table: string, key: unknown, fields: unknown, id?: string): Promise<string> {
+    return (await this.#submit("PATCH", rowPath(table, key), stringify(fields), id)).timestamp;
   }
 
   /** Deletes a key, and returns whether it existed. */
@@ -636,7 +678,7 @@ export class Plimsoll<Api = unknown> {
   async #submitAs(id: string, path: string, request: Call, isReplaceable: boolean): Promise<Committed> {
     if (/[^ -~]/.test(id)) throw new TypeError(`${JSON.stringify(id)} is not a transaction id; use newId()`);
     const headers: Record<string, string> = { "Idempotency-Key": id };
-    if (request.method === "POST") headers["Content-Type"] = "application/json";
+    if (typeof request.body === "string") headers["Content-Type"] = "application/json";
     const wasBornExpired = this.#clock.expiryTest();
     // The attempts that may have arrived, and have not been refused.
     let inDoubt = 0;

@@ -5,9 +5,11 @@ import json
 import math
 import queue
 import sys
+from datetime import date, datetime, time, timezone
+from decimal import Decimal
 
 from plimsoll import Aborted
-from sensors import AsyncClient, Client, Sensor
+from sensors import AsyncClient, Bill, Client, Sensor
 
 # The stored bytes of the first are valid UTF-8, so a node shows them as text.
 IDS = "41414141-4141-4141-4141-414141414141", "ff98f0c0-0000-7000-8000-000000000000"
@@ -55,6 +57,23 @@ def check(db: Client) -> None:
     same(next(feed).deleted, [IDS[1]])
 
 
+def check_dates_and_decimals(db: Client) -> None:
+    bill: Bill = {
+        "sent": datetime(2022, 6, 1, 12, tzinfo=timezone.utc),
+        "payer": "SMITH",
+        "due": (date(2022, 7, 1), time(8, 30, 0, 500_000)),
+        "amount": Decimal("12345678901234567.89"),
+    }
+    charged = db.call("sensors.charge", {"bill": bill, "fee": Decimal("1E-2")})
+    assert charged["amount"] == Decimal("12345678901234567.90") and charged["sent"] == bill["sent"]
+    assert tuple(charged["due"] or ()) == bill["due"]
+    # The key has a nanosecond, which must find the row again.
+    [(key, row)] = db.scan(table="bills", index="bills.by-payer", starting_with="SM")
+    assert [key.year, row["amount"]] == [2022, charged["amount"]]
+    assert list(db.scan([key], table="bills")) == [(key, row)]
+    assert not list(db.scan(table="bills", index="bills.by-payer", starting_with="SN"))
+
+
 async def check_with_asyncio(node: str) -> None:
     async with AsyncClient(node, deadline=90) as db:
         same(await db.call("sensors.mount", {"id": IDS[1]}), sensor(IDS[1], math.nan))
@@ -66,4 +85,5 @@ async def check_with_asyncio(node: str) -> None:
 
 
 check(Client(sys.argv[1], deadline=90))
+check_dates_and_decimals(Client(sys.argv[1], deadline=90))
 asyncio.run(check_with_asyncio(sys.argv[1]))

@@ -42,4 +42,11 @@ export async function check(node: string): Promise<void> {
   await db.call("sensors.unmount", { id: ids[1] });
   same((await feed.next()).value?.deleted, [ids[1]]);
   await feed.return();
+
+  const bill = { sent: new Date(0).toISOString(), payer: "SMITH", amount: "12345678901234567.89" };
+  const charged = await db.call("sensors.charge", { bill, fee: 0.01 });
+  same([charged.sent, charged.amount], ["1970-01-01T00:00:00.000000001Z", "12345678901234567.90"]);
+  const bills = (startingWith: string) => db.scan([], { table: "bills", index: "bills.by-payer", startingWith });
+  same((await bills("SM").next()).value?.[0], charged.sent);
+  same((await bills("SN").next()).done, true);
 }

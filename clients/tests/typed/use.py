@@ -28,6 +28,12 @@ def right(db: Client) -> None:
     assert (key[1], sum(row["ip"]), dict(row["votes"])) == (1, 128, {5: 1})
     assert next(db.scan(["bob", "py"], table="posts", index="posts.by-from"))[1]["number"] == 2
 
+    row["room"] = "py/.."
+    db.put_row("posts", ("py/..", 1), row)
+    db.update_row("posts", ("py/..", 1), {"from": "cy"})
+    written = next(db.scan(["cy", "py/.."], table="posts", index="posts.by-from"))[1]
+    assert dict(written) == {**row, "from": "cy"}
+
     try:
         db.call("forum.publish", {"room": "py", "from": "ann", "body": {"Text": "far too long"}})
     except Aborted as error:
@@ -87,6 +93,8 @@ async def wrong(db: Client, other: AsyncClient, error: Failed) -> None:
     db.scan(table="post")  # type: ignore
     db.scan(table="posts", index="posts.to")  # type: ignore
     next(db.scan(table="posts"))[1]["to"]  # type: ignore
+    db.put_row("notices", 1, {"id": 1})  # type: ignore
+    db.update_row("notices", 1, {"txt": ""})  # type: ignore
     db.consume("bored", None)  # type: ignore
     next(db.consume("board", None)).rows[0][1]["title"]  # type: ignore
     assert db.refusal("forum.publish", error) == 7  # type: ignore

@@ -32,6 +32,12 @@ export async function right(node: string): Promise<void> {
   same(row?.votes, [[5, 1]]);
   same((await db.scan(["ts"], { table: "counts" }).next()).value?.[1].byteLength, 8);
 
+  await db.putRow("posts", ["ts/..", 7], { ...row!, room: "ts/..", number: 7 });
+  await db.updateRow("posts", ["ts/..", 7], { from: "cy" });
+  const written = (await db.scan(["cy", "ts/.."], { table: "posts", index: "posts.by-from" }).next()).value?.[1];
+  same([written?.ip, written?.votes, written?.created === row?.created], [row?.ip, row?.votes, true]);
+  same(await db.updateRow("posts", ["ts", 7], {}).catch((error: unknown) => error instanceof Failed && error.status), 404);
+
   const long = { room: "ts", from: "ann", body: { Text: "far too long" } };
   const refusal = db.refusal("forum.publish", await db.call("forum.publish", long).catch((error: unknown) => error));
   same(typeof refusal === "object" && "TooLong" in refusal && refusal.TooLong.most, 10);
@@ -65,6 +71,7 @@ export async function untyped(db: Plimsoll, name: string): Promise<number> {
   (await db.query<any>(name)).anything();
   db.subscribe<string>(name, null, ({ output }) => output?.length);
   db.scan<string, number>([], { table: name, index: name });
+  await db.updateRow(name, 1, { anything: await db.putRow(name, 1, 2) });
   const inferred: number = await db.call(name, 1);
   return inferred + (await db.query<string>(name)).length;
 }
@@ -104,6 +111,10 @@ export async function wrong(db: Plimsoll<Api>, error: unknown): Promise<void> {
   db.scan([], { table: "posts", index: "posts.to" });
   // @ts-expect-error
   db.consume("bored", null);
+  // @ts-expect-error
+  await db.putRow("notices", 1, { id: 1 });
+  // @ts-expect-error
+  await db.updateRow("notices", 1, { txt: "" });
   // @ts-expect-error
   (await db.consume("board", null).next()).value?.rows[0][1].title;
   // @ts-expect-error

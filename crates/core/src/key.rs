@@ -5,6 +5,7 @@
 //! network and the executor hold the same ones.
 
 mod bytes;
+pub mod history;
 mod range;
 mod readable;
 mod string;

@@ -23,6 +23,7 @@ pub mod lattice;
 pub mod quorum;
 // Transactions.
 pub mod action;
+pub mod capture;
 pub mod feed;
 pub mod groups;
 pub mod handoff;

@@ -182,6 +182,10 @@ pub const AHEAD_BYTES_MAX: usize = 64 << 20;
 /// held up.
 pub const RECORDS_OUT_MAX: usize = 65_536;
 
+/// Bytes of the encoded arguments that a thunk's `audit` lists. The history keeps them with each
+/// row that the thunk changes.
+pub const AUDITED_BYTES_MAX: usize = 4 << 10;
+
 /// Timestamp time for which the outcome of a transaction id is kept. An older id is refused at
 /// evaluation, because it may have taken effect before.
 pub const OUTCOME_WINDOW: Duration = Duration::from_secs(600);
@@ -213,12 +217,23 @@ pub const CLOCK_DOUBTED_FOR: Duration = Duration::from_secs(3_600);
 /// that begins before it.
 pub const VERSION_RETENTION: Duration = Duration::from_secs(30);
 
+/// Age of a snapshot up to which a node renews its lease for a client, such as `plimsoll export`.
+/// Beyond: the snapshot is kept no longer, because every version since then takes space meanwhile.
+pub const LEASED_SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(3_600);
+
 /// Keys and ranges of one query. Beyond: the read is refused before anything is read.
 pub const QUERY_PARTS_MAX: usize = 10_000;
 
 /// Bytes of one page of an answer: its keys and values, and [`ENTRY_BYTES`] for each entry. The
 /// rest comes with the next page.
 pub const PAGE_BYTES_MAX: usize = 4 << 20;
+
+/// Bytes of a capture: the call, the rows that it read and its writes.
+/// Beyond: the transaction cannot be explained or replayed.
+pub const CAPTURE_BYTES_MAX: usize = 6 << 20;
+
+/// How many calls one `deploy plan --replay` tries at most.
+pub const REPLAYED_CALLS_MAX: usize = 10_000;
 
 /// Bytes that count for an entry of an answer in addition to its key and value. They also count for
 /// a key or a range that has no entry.
@@ -394,6 +409,7 @@ pub const CONTRIBUTIONS_WAITING_BYTES_MAX: usize = 256 << 20;
 pub const CONTRIBUTIONS_KEPT_FOR: Duration = Duration::from_secs(30);
 
 const _: () = assert!(APPEND_BYTES_MAX + CONTRIBUTION_BYTES_MAX < FRAME_BYTES_MAX);
+const _: () = assert!(CAPTURE_BYTES_MAX + 1024 <= FRAME_BYTES_MAX);
 
 /// Feeds of one table that have had a consumer within [`FEED_ABSENCE_MAX`]. Beyond: a further one
 /// is refused.
@@ -445,8 +461,8 @@ pub const JOBS_IN_ROUND_BYTES_MAX: usize = 1 << 20;
 pub(crate) const DESCRIBED_DEPTH_MAX: usize = 64;
 pub(crate) const DESCRIBED_PARTS_MAX: usize = 10_000;
 
-/// Bytes that one query function may touch, counted as for [`EVALUATION_COST_MAX`]. Beyond: it
-/// aborts.
+/// Bytes that one query function may touch, counted as for [`EVALUATION_COST_MAX`], unless it has
+/// a limit of its own by `cost_mib`. Beyond: it aborts.
 pub const QUERY_COST_MAX: u64 = 4 * EVALUATION_COST_MAX;
 
 /// Live queries of a handle and its clones, and so of a node's HTTP API. Equal ones count once.

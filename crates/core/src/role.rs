@@ -5,10 +5,9 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::sync::Arc;
 
 use crate::encoding::{Decode, Encode};
-use crate::key::{Key, KeyRange};
+use crate::key::{Key, KeyRange, Value, history};
 
 /// What the holder of a certificate may do. Each of the first three roles may also do what the
 /// roles before it may do.
@@ -48,8 +47,9 @@ impl fmt::Display for Role {
 
 /// The name of a client, as its certificate has it. Logs use this name, and a node counts places
 /// and requests by it.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ClientName(Arc<str>);
+// Every record of the client has it, and as a `Value` the usual name needs no allocation.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+pub struct ClientName(Value);
 
 /// The maximal number of letters in a name: it is a part of a DNS label, which has at most 63.
 const NAME_BYTES_MAX: usize = 40;
@@ -77,7 +77,15 @@ impl FromStr for ClientName {
 
 impl fmt::Display for ClientName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        // A name that was decoded has not been checked.
+        write!(f, "{}", self.0.as_bytes().escape_ascii())
+    }
+}
+
+impl ClientName {
+    #[inline]
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.len()
     }
 }
 
@@ -114,19 +122,29 @@ pub struct Scope {
 }
 
 impl Scope {
-    /// Whether a key lies in it.
+    /// Whether a key lies in it. The history of a row lies wherever the row does.
     pub fn has_key(&self, key: &Key) -> bool {
-        self.keys.is_empty()
-            || self
-                .keys
-                .iter()
-                .any(|prefix| key.as_bytes().starts_with(prefix.as_bytes()))
+        if self.keys.is_empty() {
+            return true;
+        }
+        let mut prefixes = self.keys.iter().map(Key::as_bytes);
+        if let Some(rows) = history::rows_of_state(key) {
+            // The history of any row needs the state of its table.
+            return prefixes.any(|prefix| rows.starts_with(prefix) || prefix.starts_with(rows));
+        }
+        let key = history::row_in(key).unwrap_or(key.as_bytes());
+        prefixes.any(|prefix| key.starts_with(prefix))
     }
 
     /// Whether a range lies in it as a whole.
     pub fn has_range(&self, range: &KeyRange) -> bool {
         let mut prefixes = self.keys.iter().cloned().map(KeyRange::prefix);
-        self.keys.is_empty() || prefixes.any(|prefix| prefix.covers(range)) || range.is_empty()
+        // A scope with Plimsoll's own tables must not show the earlier rows of all others.
+        let covers = |prefix: KeyRange| match history::overlaps(range) && !prefix.is_everything() {
+            true => history::entries_of(&prefix).covers(range),
+            false => prefix.covers(range),
+        };
+        self.keys.is_empty() || prefixes.any(covers) || range.is_empty()
     }
 
     /// Whether a thunk of this name lies in it.

@@ -169,6 +169,9 @@ impl Record {
         weight = weight
             .wrapping_add(call.thunk.name.len())
             .wrapping_add(call.arguments.len());
+        if let Some(caller) = &self.transaction.header.caller {
+            weight = weight.wrapping_add(caller.bytes());
+        }
         weight = footprint.reads.iter().fold(weight, add);
         weight = footprint.writes.iter().fold(weight, add);
         for range in &footprint.ranges {

@@ -1,5 +1,7 @@
 //! Parses the arguments of the attribute: the name, the version, the keys and who may call it.
 
+use std::num::NonZeroU32;
+
 use syn::parse::{Parse, ParseStream};
 use syn::punctuated::Punctuated;
 use syn::{Error, Expr, ExprRange, Ident, LitInt, LitStr, Token, parenthesized};
@@ -13,11 +15,31 @@ pub(crate) struct Declared {
     pub(crate) touched: Vec<Touched>,
     pub(crate) partitions: Vec<What>,
     pub(crate) is_internal: bool,
+    /// The arguments that the history of rows keeps.
+    pub(crate) audited: Vec<Ident>,
+    /// The cost limit of a query.
+    pub(crate) cost_mib: Option<NonZeroU32>,
 }
 
 impl Declared {
-    pub(crate) fn has_only_name(&self) -> bool {
-        self.version.is_none() && self.touched.is_empty() && self.partitions.is_empty() && !self.is_internal
+    /// Parses the options of a query.
+    pub(crate) fn of_query(input: ParseStream<'_>) -> syn::Result<Self> {
+        let mut declared = Self::default();
+        while !input.is_empty() {
+            let word: Ident = input.parse()?;
+            if word == "name" {
+                declared.name = Some(value(input)?);
+            } else if word == "cost_mib" {
+                declared.cost_mib = Some(value::<LitInt>(input)?.base10_parse()?);
+            } else {
+                let message = format!("unknown query option `{word}`; expected `name = \"..\"` or `cost_mib = 8192`");
+                return Err(Error::new(word.span(), message));
+            }
+            if !input.is_empty() {
+                input.parse::<Token![,]>()?;
+            }
+        }
+        Ok(declared)
     }
 }
 
@@ -51,6 +73,13 @@ impl Parse for Declared {
                 "name" => declared.name = Some(value(input)?),
                 "version" => declared.version = Some(value(input)?),
                 "internal" => declared.is_internal = true,
+                "audit" => {
+                    let inside;
+                    parenthesized!(inside in input);
+                    declared
+                        .audited
+                        .extend(inside.parse_terminated(Ident::parse, Token![,])?);
+                }
                 "reads" => declared.touched.extend(touched(input, How::Reads)?),
                 "writes" => declared.touched.extend(touched(input, How::Writes)?),
                 "scans" => declared.touched.extend(touched(input, How::Scans)?),
@@ -60,7 +89,7 @@ impl Parse for Declared {
                 other => {
                     let message = format!(
                         "unknown thunk option `{other}`; expected `name = \"..\"`, `version = 1`, `reads(..)`, \
-                         `writes(..)`, `scans(..)`, `partitions(..)` or `internal`"
+                         `writes(..)`, `scans(..)`, `partitions(..)`, `audit(..)` or `internal`"
                     );
                     return Err(Error::new(word.span(), message));
                 }

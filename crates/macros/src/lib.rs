@@ -3,6 +3,7 @@
 mod action;
 mod arguments;
 mod hash;
+mod history;
 mod holder;
 mod indexes;
 mod key;
@@ -11,6 +12,7 @@ mod row;
 #[cfg(test)]
 mod tests;
 mod thunk;
+mod totals;
 
 use proc_macro::TokenStream;
 

@@ -20,15 +20,17 @@ struct Place {
     older: Vec<TokenStream>,
     indexes: Vec<Index>,
     partition: Option<Ident>,
+    history: Option<LitStr>,
 }
 
 impl Parse for Place {
     fn parse(input: ParseStream<'_>) -> syn::Result<Self> {
         let (mut table, mut key, mut older, mut indexes) = (None, None, Vec::new(), Vec::new());
         let mut partition = None;
+        let mut history = None;
         while !input.is_empty() {
             let word: Ident = input.parse()?;
-            if word != "index" && word != "unique" {
+            if !["index", "unique", "total", "rule"].iter().any(|kind| word == kind) {
                 input.parse::<Token![=]>()?;
             }
             match word.to_string().as_str() {
@@ -41,7 +43,8 @@ impl Parse for Place {
                 }
                 "key" => key = Some((vec![input.parse()?], false)),
                 "partition" => partition = Some(input.parse()?),
-                "index" | "unique" => indexes.push(Index::of_kind(word, input)?),
+                "history" => history = Some(input.parse()?),
+                "index" | "unique" | "total" | "rule" => indexes.push(Index::of_kind(word, input)?),
                 "version" => older.push(input.parse().map(|version: LitInt| quote!(.version(#version)))?),
                 "evolved_from" => older.push(input.parse().map(|old: Type| quote!(.evolved_from::<#old>()))?),
                 "evolved_from_version" => {
@@ -54,7 +57,8 @@ impl Parse for Place {
                 other => {
                     let message = format!(
                         "unknown row option `{other}`; expected `table = \"..\"`, `key = ..`, `partition = ..`, `index(..)`, \
-                         `unique(..)`, `evolved_from = ..`, `version = N` or `evolved_from_version = (Old, N)`"
+                         `unique(..)`, `total(..)`, `rule(..)`, `history = \"90d\"`, `evolved_from = ..`, \
+                         `version = N` or `evolved_from_version = (Old, N)`"
                     );
                     return Err(Error::new(word.span(), message));
                 }
@@ -72,6 +76,7 @@ impl Parse for Place {
             older,
             indexes,
             partition,
+            history,
         })
     }
 }
@@ -92,6 +97,7 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
         older,
         indexes,
         partition,
+        history,
     } = attribute.parse_args()?;
     let Data::Struct(data) = &input.data else {
         return Err(Error::new(
@@ -112,6 +118,7 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
     let partition = partition
         .and(types.first())
         .map(|first| quote!(.partitioned_by::<#first>()));
+    let history = history.map(|time| crate::history::keeping(&time, data)).transpose()?;
     let (kind, value) = match is_tuple {
         true => (
             quote!((#(#types,)*)),
@@ -126,15 +133,17 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
         tables,
         rules,
         declared,
-    } = Indexes::of(&input, data, (&table, &kind), indexes)?;
-    let with_rule =
-        (!rules.is_empty()).then(|| quote!(.with_own_rule(|row: &Self, entries| { #(#rules)* }, &[#(#declared),*])));
+        assertions,
+    } = Indexes::of(&input, data, (&table, &kind), key.first(), indexes)?;
+    let with_rule = (!rules.is_empty())
+        .then(|| quote!(.with_own_rule(|row: &Self, entries| { #(#rules)* }, const { &[#(#declared),*] })));
     let tables = (!tables.is_empty()).then(|| quote!(impl #name { #(#tables)* }));
     let name_of = |field: &Ident| field.unraw().to_string();
     let key_names = key.iter().map(name_of);
     let field_names = data.fields.iter().filter_map(|field| field.ident.as_ref()).map(name_of);
     Ok(quote! {
         #tables
+        #(#assertions)*
 
         impl ::plimsoll::table::Row for #name {
             type Key = #kind;
@@ -143,7 +152,7 @@ pub(crate) fn expand(input: TokenStream) -> syn::Result<TokenStream> {
                 .keyed_by(&[#(#key_names),*], &[#(#field_names),*], |row: &Self, bytes| {
                     <Self::Key as ::plimsoll::table::TableKey>::encode(::plimsoll::table::Row::key(row), bytes);
                 })
-                #partition #(#older)*
+                #partition #history #(#older)*
                 #with_rule;
 
             fn key(&self) -> <Self::Key as ::plimsoll::table::TableKey>::Borrowed<'_> {

@@ -46,6 +46,7 @@ fn what_is_no_transaction() {
     const SOUND: &str = "fn f(tx: &mut Evaluation<'_>) -> Result<(), Abort> {}";
     for (attribute, function, place, told) in [
         ("write(a)", SOUND, "write", "unknown thunk option `write`"),
+        ("audit(reason)", SOUND, "reason", "the thunk has no argument `reason`"),
         ("version = \"2\"", SOUND, "\"2\"", "expected integer literal"),
         (
             "",
@@ -121,6 +122,16 @@ fn what_is_no_row() {
             "key = ..",
         ),
         (
+            "#[row(table = \"orders\", key = id, history = \"3 months\")] struct Order { id: u64 }",
+            "\"3 months\"",
+            "such as \"90d\"",
+        ),
+        (
+            "#[row(table = \"orders\", key = id, history = \"9d\")] struct Order { id: u64, #[row(expires)] end: Hlc }",
+            "\"9d\"",
+            "both `history` and `expires`",
+        ),
+        (
             "#[row(name = \"orders\")] struct Order { number: u64 }",
             "name",
             "unknown row option `name`",
@@ -149,6 +160,26 @@ fn what_is_no_row() {
             "#[row(table = \"t\", key = id)] struct T { id: u64, #[row(index(each), sparse)] all: Vec<Hlc> }",
             "index",
             "cannot be combined",
+        ),
+        (
+            "#[row(table = \"t\", key = id, total(a))] struct T { id: u64, a: u8, #[row(expires)] end: Hlc }",
+            "total",
+            "cannot expire",
+        ),
+        (
+            "#[row(table = \"t\", key = id, total(a, b))] struct T { id: u64, a: u8, b: u8 }",
+            "b",
+            "sums one field",
+        ),
+        (
+            "#[row(table = \"t\", key = id)] struct T { id: u64, #[row(total)] a: u8 }",
+            "total",
+            "on the struct",
+        ),
+        (
+            "#[row(table = \"t\", key = id)] #[row(index(a), references = U)] struct T { id: u64, a: u8 }",
+            "index",
+            "on the field",
         ),
     ] {
         check(input, row::expand(tokens(input)), place, told);

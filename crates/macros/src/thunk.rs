@@ -4,6 +4,7 @@
 use heck::ToUpperCamelCase;
 use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote};
+use syn::parse::Parser;
 use syn::spanned::Spanned;
 use syn::{Error, GenericArgument, Ident, ItemFn, LitInt, LitStr, PathArguments, ReturnType, Signature, Type};
 
@@ -17,13 +18,7 @@ pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> syn::Result<T
 
 /// The same for `#[query]`.
 pub(crate) fn expand_query(attribute: TokenStream, item: TokenStream) -> syn::Result<TokenStream> {
-    match syn::parse2::<Declared>(attribute.clone()) {
-        Ok(declared) if declared.has_only_name() => expand_as(true, declared, item),
-        _ => Err(Error::new(
-            attribute.span(),
-            "the only option of a query is `name = \"..\"`",
-        )),
-    }
+    expand_as(true, Declared::of_query.parse2(attribute)?, item)
 }
 
 fn expand_as(
@@ -34,6 +29,8 @@ fn expand_as(
         touched,
         partitions,
         is_internal,
+        audited,
+        cost_mib,
     }: Declared,
     item: TokenStream,
 ) -> syn::Result<TokenStream> {
@@ -59,6 +56,7 @@ fn expand_as(
     let kind = format_ident!("{}", function.to_string().to_upper_camel_case(), span = function.span());
     let name = name.unwrap_or_else(|| LitStr::new(&function.to_string(), function.span()));
     let version = version.unwrap_or_else(|| LitInt::new("1", Span::call_site()));
+    let auditing = crate::history::auditing(&audited, &name, &arguments)?;
     let bindings: Vec<_> = arguments.iter().map(Argument::binding).collect();
     let taken = sig.inputs.iter().skip(1);
     let handed = arguments.iter().map(Argument::handed);
@@ -96,6 +94,10 @@ fn expand_as(
             #partitions
         }
     });
+    let cost_max = cost_mib.map(|mib| {
+        let bytes = u64::from(mib.get()) << 20;
+        quote! { const __COST_MAX: ::core::primitive::u64 = #bytes; }
+    });
     let refusal_type = refusal_type(returned);
     let holder = crate::holder::define(&vis, &kind, &arguments);
     let made = format!("The {word} [`{kind}`] with these arguments.");
@@ -112,6 +114,7 @@ fn expand_as(
             const NAME: &'static str = #name;
             type Output = #output;
             #of_thunk
+            #cost_max
             #refusal_type
 
             #[allow(clippy::clone_on_copy)]
@@ -123,6 +126,7 @@ fn expand_as(
                     #(#named)*
                     #(#statements)*
                 }
+                #auditing
                 #function(evaluation, #(#handed),*).map_err(|error| {
                     #[allow(unused_imports)]
                     use ::plimsoll::macros::Declines as _;

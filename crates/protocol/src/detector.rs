@@ -762,7 +762,15 @@ impl Detector {
             stay.remove(&self.own);
         }
         let may_return = |node: &&NodeId| self.may_return(liveness, **node, membership, now, profile);
-        let returning = waiting.iter().filter(may_return);
+        // A suspended node may have restarted a moment ago, and then knows too little of the
+        // others' faults. So it leaves their return to the members that coordinate.
+        let defers_to_coordinators = self.seated.is_none()
+            && self.is_suspended(self.own, membership, now)
+            && stay.iter().any(|node| membership.is_member(*node));
+        let candidates = waiting
+            .iter()
+            .filter(|node| **node == self.own || !defers_to_coordinators);
+        let returning = candidates.filter(may_return);
         let mut wish: BTreeSet<NodeId> = stay.iter().chain(returning).copied().collect();
         if wish.is_empty() {
             // An epoch needs a coordinator.

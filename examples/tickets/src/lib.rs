@@ -127,8 +127,17 @@ pub fn charged(tx: &mut Evaluation<'_>, call: Charge, result: Result<String, Fai
 #[thunk(name = "shop.give")]
 pub fn give(tx: &mut Evaluation<'_>, seat: u32, customer: &str) -> Result<(), Abort> {
     let mut ticket = sold(tx, seat)?;
-    ticket.customer = name(customer)?;
+    ticket.customer = shortened(name(customer)?);
     ticket.save(tx)
+}
+
+/// The first release has a bug here, which the tutorial finds.
+fn shortened(mut name: String) -> String {
+    if cfg!(feature = "sold-at") {
+        return name.chars().take(12).collect();
+    }
+    name.truncate(12);
+    name
 }
 
 /// All that the page shows.

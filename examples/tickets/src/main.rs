@@ -40,6 +40,8 @@ enum Command {
     Buy { seat: u32, customer: String },
     /// Pass a ticket in the cluster on.
     Give { seat: u32, customer: String },
+    /// Try this release on the cluster's latest calls.
+    Try,
 }
 
 #[tokio::main]
@@ -58,7 +60,8 @@ async fn run(arguments: Arguments) -> Result<()> {
     let database = match arguments.command {
         None => open_embedded().await?,
         Some(Command::Node { number, .. }) => open_node(number).await?,
-        Some(_) => connect().await?,
+        Some(Command::Try) => connect("admin").await?,
+        Some(_) => connect("client").await?,
     };
     let result = tokio::select! {
         result = work(&database, arguments) => result,
@@ -110,6 +113,11 @@ async fn work(database: &Plimsoll, arguments: Arguments) -> Result<()> {
         Some(Command::Give { seat, customer }) => {
             database.submit(&give(seat, customer)).await?;
         }
+        Some(Command::Try) => {
+            for calls in database.deploy_replay(100).await? {
+                println!("{calls}");
+            }
+        }
     }
     Ok(())
 }
@@ -130,8 +138,8 @@ async fn open_node(number: u16) -> Result<Plimsoll> {
     Ok(node.open().await?)
 }
 
-async fn connect() -> Result<Plimsoll> {
-    let mut client = Plimsoll::remote(credentials("client")?).registry(registry()?);
+async fn connect(role: &str) -> Result<Plimsoll> {
+    let mut client = Plimsoll::remote(credentials(role)?).registry(registry()?);
     for node in 1..=3_u16 {
         client = client.node(node.into(), address(node).into());
     }

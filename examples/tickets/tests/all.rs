@@ -1,12 +1,13 @@
-//! The shop under simulated crashes, partitions, failing disks and wrong clocks.
+//! The shop under simulated crashes, partitions, failing disks and wrong clocks, and a captured bug.
 
 use plimsoll::action::ActionError;
+use plimsoll::capture::Capture;
 use plimsoll::prelude::*;
 use plimsoll::schedule::{JOBS, Job};
 use plimsoll::table::Number;
 use plimsoll_sim::Kit;
 use plimsoll_sim::kit::{CallEnd, State};
-use tickets::{Charge, CoolDown, DEMAND, HOLD_LASTS, Hold, SEATS, Sell, Ticket, check_out, registry, reserve};
+use tickets::{Charge, CoolDown, DEMAND, Give, HOLD_LASTS, Hold, SEATS, Sell, Ticket, check_out, registry, reserve};
 
 #[test]
 fn no_seat_is_sold_twice() {
@@ -43,6 +44,14 @@ fn no_seat_is_sold_twice() {
         })
         .seeds(1..=3)
         .run();
+}
+
+#[test]
+#[cfg_attr(not(feature = "sold-at"), should_panic(expected = "Panicked"))]
+fn a_long_name_is_cut_between_two_letters() {
+    let capture = Capture::load("tests/long-name.json").unwrap();
+    let replay = capture.replay(&registry().unwrap()).unwrap();
+    replay.output::<Give>().unwrap();
 }
 
 /// Draws a seat, and one of the three customers who want it.

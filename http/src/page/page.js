@@ -44,7 +44,7 @@
  * @typedef {{
  *   name: string, kind: "thunk" | "query", version: number | null, calls: number, aborts: number,
  *   panics: number, time_ms: number, highest_cost: number, cost_limit: number, costly: boolean,
- *   subscribers: number,
+ *   subscribers: number, last_panic?: string,
  * }} Figures
  * @typedef {{
  *   asked: number[], now_ms: number | null, nodes: (Member | Silent)[], restoring: boolean,
@@ -395,6 +395,16 @@ function drawTables(cluster) {
   fill("tables", rows);
 }
 
+/** @param {Figures} figures */
+function panicsCell({ panics, last_panic: id }) {
+  const shown = cell(count(panics), panics ? "bad" : "");
+  if (id === undefined) return shown;
+  const last = make("div", "faint", `${id}…`);
+  last.title = "The id of the last captured panic begins like this. `explain --panics` and the log have all of it.";
+  shown.append(last);
+  return shown;
+}
+
 /** @param {Cluster} cluster */
 function drawFunctions({ functions = [] }) {
   const rows = functions.map((one) => {
@@ -404,7 +414,7 @@ function drawFunctions({ functions = [] }) {
       cell(one.kind, "faint"),
       cell(count(one.calls)),
       cell(count(one.aborts)),
-      cell(count(one.panics), one.panics ? "bad" : ""),
+      panicsCell(one),
       cell(duration(one.time_ms)),
       cell(one.calls ? duration(one.time_ms / one.calls) : "–"),
       cell(`${share} % of the limit`, one.costly ? "warn" : ""),

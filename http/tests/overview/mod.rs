@@ -82,3 +82,28 @@ async fn it_has_every_member_table_and_job_but_none_of_their_data() {
     assert_eq!(found["nodes"][2]["state"], json!("no answer"));
     assert!(!found.to_string().contains("secret"), "{found:#}");
 }
+
+#[thunk]
+fn crash(_tx: &mut Evaluation<'_>, text: String) -> Result<(), Abort> {
+    panic!("{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn it_leads_from_a_panic_to_its_id_and_has_neither_its_text_nor_the_whole_id() {
+    let database = crate::shape::builder().thunk::<Crash>().open().await.unwrap();
+    let id = Plimsoll::new_id();
+    let call = crash("<script>secret</script>".to_owned());
+    database.submit_as(id, &call).await.unwrap_err();
+
+    let service = Service::of(database, Access::Closed).await;
+    let (found, begins) = loop {
+        let found = service.get("/status/cluster").await.json();
+        let mut functions = found["functions"].as_array().unwrap().iter();
+        if let Some(begins) = functions.find_map(|function| function["last_panic"].as_str()) {
+            break (found.to_string(), begins.to_owned());
+        }
+        sleep(Duration::from_millis(10)).await;
+    };
+    assert_eq!(begins, id.to_string()[..18]);
+    assert!(!found.contains("secret") && !found.contains(&id.to_string()), "{found}");
+}

@@ -142,7 +142,7 @@ async fn every_error_is_json_that_names_the_cause() {
         ("GET", "/v1/transactions/%fe", b"", 400, "not UTF-8"),
         ("POST", "/v1/txn", b"\xff", 400, "JSON in UTF-8"),
         ("POST", "/v1/call/greet", b"\xff", 400, "JSON in UTF-8"),
-        ("PATCH", "/v1/kv/a", b"", 405, "does not support"),
+        ("POST", "/v1/kv/a", b"", 405, "does not support"),
         ("GET", "/v2", b"", 404, "no such path"),
     ] {
         service.asked(method, path, "", body).await.assert_error(status, told);

@@ -1,5 +1,5 @@
 //! Searches that begin where the simulator's swarm was when an epoch ended.
-//! `docs/internals/verification.md#starting-states` says how the files were made.
+//! `sim/model/README.md` says how the files were made.
 
 use std::path::Path;
 

@@ -7,7 +7,9 @@ use std::rc::Rc;
 use plimsoll::groups::GroupMap;
 use plimsoll::key::{Key, Value};
 use plimsoll::time::Timestamp;
+use plimsoll_core::key::history;
 use plimsoll_core::thunk::administer::Administer;
+use plimsoll_core::thunk::protected::is_protected;
 use plimsoll_core::thunk::{Registry, Restoring};
 use plimsoll_engine::engine::restores::IMPORTING;
 use plimsoll_workload::random::Seed;
@@ -80,11 +82,19 @@ pub(super) fn backups(replay: &Replay<'_>, outcomes: &Outcomes) -> Vec<Entries> 
 /// The transactions that load a backup. Jobs and actions wait until the last of them.
 pub(super) fn restore(backup: &Entries) -> Vec<Drawn> {
     let marker = |value: Option<Value>| vec![(Key::from(Restoring::UNFINISHED), value)];
-    let rows = Vec::from_iter(backup.iter().map(|(key, row)| (key.clone(), Some(row.value.clone()))));
-    let mut steps = vec![marker(Some(IMPORTING.into()))];
-    steps.extend(rows.chunks(ROWS_AT_ONCE).map(<[_]>::to_vec));
-    steps.push(marker(None));
-    Vec::from_iter(steps.into_iter().map(|rows| drawn(&Administer::Load(rows))))
+    // The backup has the history of its rows, to which loading them must add nothing.
+    let has_history = backup.keys().any(history::contains);
+    let (with_history, others): (Vec<_>, Vec<_>) = backup
+        .iter()
+        .map(|(key, row)| (key.clone(), row.value.clone()))
+        .partition(|(key, _)| history::contains(key) || has_history && !is_protected(key));
+    let others = Vec::from_iter(others.into_iter().map(|(key, value)| (key, Some(value))));
+    let mut steps = vec![Administer::Load(marker(Some(IMPORTING.into())))];
+    let chunks = with_history.chunks(ROWS_AT_ONCE);
+    steps.extend(chunks.map(|rows| Administer::LoadHistory(rows.to_vec())));
+    steps.extend(others.chunks(ROWS_AT_ONCE).map(|rows| Administer::Load(rows.to_vec())));
+    steps.push(Administer::Load(marker(None)));
+    Vec::from_iter(steps.iter().map(drawn))
 }
 
 impl Kit {
@@ -144,7 +154,12 @@ impl Kit {
         // A wrong clock may have carried the first cluster's time ahead.
         let stored_ms = match &data {
             Data::Rebuilt(rebuilt) => rebuilt.bound.unix_millis().saturating_sub(START_UNIX_MS),
-            Data::Backup(_) => 0,
+            Data::Backup(rows) => {
+                // Only a history keeps its timestamps through a restore.
+                let entries = rows.iter().filter(|(key, _)| history::contains(key));
+                let last = entries.map(|(_, entry)| entry.timestamp.hlc.unix_millis()).max();
+                last.unwrap_or(0).saturating_sub(START_UNIX_MS)
+            }
         };
         let origin = Origin {
             later_us: (stored_ms.max(run.virtual_us / 1_000) + 1_000) * 1_000,

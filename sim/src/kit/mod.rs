@@ -10,6 +10,7 @@
 
 mod actions;
 mod afterlife;
+mod captures;
 mod failure;
 mod invariant;
 mod kinds;
@@ -34,12 +35,14 @@ use std::rc::Rc;
 
 use plimsoll::action::{Action, ActionError, Run};
 use plimsoll::groups::Rule;
+use plimsoll::key::{Key, Value};
 use plimsoll::table::{Definition, Table, TableKey};
 use plimsoll::thunk::{Registry, Thunk};
 use plimsoll::transaction::{Abort, ThunkId};
 use plimsoll::{Stage, Staging};
 use plimsoll_core::action::steps::StepOf;
 use plimsoll_core::record::Submitted;
+use plimsoll_core::table::checking::check_table;
 use plimsoll_engine::client::arguments;
 use plimsoll_workload::check::Verdict;
 use serde::de::DeserializeOwned;
@@ -236,7 +239,8 @@ impl Kit {
     }
 
     /// Registers a table, as a step of the set-up. Its indexes are then built and its migrations run
-    /// while the clients work, over the rows that earlier steps have written.
+    /// while the clients work, over the rows that earlier steps have written. If it has totals or
+    /// references, an invariant compares those and its indexes with the rows.
     #[must_use]
     pub fn registered(mut self, table: impl Into<Definition>) -> Self {
         let table = table.into();
@@ -245,6 +249,13 @@ impl Kit {
             call: Submitted::bare(table.thunk(), Default::default()),
             finds_keys: true,
         });
+        if table.has_totals_or_references() {
+            let name = table.name();
+            self = self.invariant("indexes, totals and references agree with the rows", move |state| {
+                let owned = |(key, value): (&Key, &Value)| (key.clone(), value.clone());
+                check_table(name, &|range| state.range(range).map(owned).collect())
+            });
+        }
         self.kinds.tables.add_registered(table.clone());
         self.kinds.registered.push(table);
         self

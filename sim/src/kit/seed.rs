@@ -18,6 +18,7 @@ use plimsoll_workload::random::Seed;
 
 use super::actions::{Crew, unregistered};
 use super::afterlife::{Data, Origin, Remains, backups, restore};
+use super::captures::of_captures;
 use super::invariant::{Invariants, guarded};
 use super::kinds::Kinds;
 use super::prepared::Prepared;
@@ -250,6 +251,7 @@ impl Kit {
             (scenario.features.live_queries).then(|| world.add_reading_subscriber(Seed(seed).stream("subscriber")));
         let poison = add_trouble(&mut world, scenario, Seed(seed), is_first);
         let (jobs, positions, stalls) = (world.note_jobs(), world.note_positions(), world.note_stalls());
+        let captures = scenario.kit.checks_captures.then(|| world.note_captures());
         let (layout, mut ends) = (world.note_layout(), Vec::new());
         let mut on_end = |node, content: &Content| ends.push(sight_of(format!("replica {node}, in the end,"), content));
         let mut virtual_us = 0;
@@ -333,6 +335,10 @@ impl Kit {
                 .map(|_| ("deploy".to_owned(), of_switches(&seen, &outcomes))),
         );
         verdicts.extend(queries.map(|runs| ("queries".to_owned(), of_queries(&runs.take(), &outcomes))));
+        if let Some(captures) = captures {
+            let verdict = of_captures(captures.take(), &replay, &outcomes, &mut run.faults);
+            verdicts.push(("captures".to_owned(), verdict));
+        }
         verdicts.extend(by_invariant);
         let planned = faults_of(scenario, f64::INFINITY);
         let has_failed = verdicts.iter().any(|(_, verdict)| verdict.is_fail());

@@ -21,6 +21,8 @@ pub struct KitConfig {
     pub stops_in_call: bool,
     /// One replica diverges, and is restarted once it is quarantined.
     pub diverges: bool,
+    /// In the end, each node captures its latest calls, and these are replayed.
+    pub checks_captures: bool,
     /// The cluster is rebuilt on the side now and then, and the run goes on for so long in a database
     /// that is rebuilt or restored.
     pub afterlife: Option<Duration>,

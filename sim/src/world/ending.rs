@@ -1,9 +1,12 @@
 //! The end of a run: when it has come, and what the machines hold then.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use plimsoll::id::{GroupId, NodeId};
 use plimsoll::time::Hlc;
+use plimsoll_core::capture::Capture;
 use plimsoll_workload::check::ReplicaTrace;
 
 use super::host::Host;
@@ -13,7 +16,15 @@ use super::waiting::WaitingClient;
 use super::{Phase, World};
 use crate::port::Clients;
 
+/// What the nodes have captured in the end, or why one could not.
+pub(crate) type Captures = Rc<RefCell<Vec<Result<Capture, String>>>>;
+
 impl<C: Clients> World<C> {
+    /// Has each node capture its latest calls when the run ends.
+    pub(crate) fn note_captures(&mut self) -> Captures {
+        Rc::clone(self.captures.get_or_insert_default())
+    }
+
     /// The machines of the last epoch's members. The run does not wait for nodes that have left,
     /// have not joined yet, have lost their disk, or are given up.
     pub(super) fn members(&self) -> impl Iterator<Item = &Host> {
@@ -84,6 +95,9 @@ impl<C: Clients> World<C> {
                 awaited: self.awaited(time_us),
             },
         };
+        if let Some(captures) = &self.captures {
+            captures.replace(self.members().flat_map(Host::captures).collect());
+        }
         let mut nodes = Vec::new();
         let replicas: Vec<_> = self.hosts.iter_mut().flat_map(Host::take_replicas).collect();
         self.show_contents(&replicas, on_end);

@@ -8,6 +8,7 @@
 //! leave in order, as their cost is worked off. A batch and the reads share the executor's
 //! processor. On a calibrated machine, `threads` decides when each of these things is done.
 
+mod captures;
 mod clients;
 mod cold;
 mod faults;

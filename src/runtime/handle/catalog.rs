@@ -4,7 +4,9 @@
 use std::sync::PoisonError;
 use std::time::Duration;
 
+use plimsoll_core::table::checking::{Expected, ReferenceTo};
 use plimsoll_core::table::own::{Findings, OwnTable, has_failed};
+use plimsoll_core::table::writing::owner_of;
 use plimsoll_core::thunk::administer::Administer;
 use tokio::time::sleep;
 
@@ -12,7 +14,7 @@ use super::Compiled;
 use super::database::{Plimsoll, committed};
 use super::error::{ReadError, SubmitError};
 use plimsoll_core::codec::Annexed;
-use plimsoll_core::key::{Direction, Key, KeyRange};
+use plimsoll_core::key::{Direction, Key, KeyRange, Value};
 use plimsoll_core::schedule::FAILURES;
 use plimsoll_core::table::catalog::{self, TABLES, TableState};
 use plimsoll_core::table::{Definition, KeyType, dropped_indexes_in, name_in, range_of};
@@ -28,8 +30,11 @@ const LOOKS_PER_DECLARATION: u64 = 25;
 /// How many rows or entries a check reads from one snapshot, and how many faults it names.
 const CHECKED_AT_ONCE: usize = 500;
 const FAULTS_NAMED: usize = 20;
-/// So many of the largest rows stay within the cost of a transaction.
+/// The first transaction that clears a table takes so many rows, and later ones more short ones.
 const REMOVED_AT_ONCE: usize = 8;
+const SHORT_ROWS_REMOVED_AT_ONCE: usize = 128;
+/// A row's bytes include the entries that it lists, each of which costs far more to delete.
+const REMOVED_BYTES: usize = 32 << 10;
 
 /// Why something could not be done with a whole table.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
@@ -63,7 +68,7 @@ pub struct IndexCheck {
     pub rows: u64,
     /// How many index entries were checked.
     pub entries: u64,
-    /// How many entries are missing, or belong to no row.
+    /// How many entries are missing or belong to no row, totals are wrong, and parents are missing.
     pub faults: u64,
     /// The first of them, in words.
     pub examples: Vec<String>,
@@ -75,6 +80,31 @@ struct Clearing {
     ranges: Vec<KeyRange>,
     /// Whether its rows are gone already, with their entries.
     is_cleared: bool,
+}
+
+/// What a check reads in order: the rows of a table, or the entries of one of its indexes.
+#[derive(Clone, Copy)]
+enum Side<'a> {
+    Rows(&'a Expected),
+    Entries(&'a Expected),
+}
+
+impl Side<'_> {
+    /// The keys of the other side that must exist for this value.
+    fn links_of(self, key: &Key, value: &Value) -> Vec<Key> {
+        match self {
+            Self::Rows(expected) => expected.needed_entries(key, value),
+            Self::Entries(_) => Vec::from_iter(owner_of(value)),
+        }
+    }
+
+    /// Whether the value at `link`, on the other side, belongs to `key`.
+    fn leads_back(self, link: &Key, linked: &Value, key: &Key) -> bool {
+        match self {
+            Self::Rows(_) => owner_of(linked).as_ref() == Some(key),
+            Self::Entries(expected) => expected.entries_of(link, linked).contains(key),
+        }
+    }
 }
 
 impl Plimsoll {
@@ -191,14 +221,14 @@ impl Plimsoll {
     }
 
     /// Removes all rows of a registered table with their index entries, in one transaction of any
-    /// size. If another table keeps entries in one of its indexes, or the handle's scope hides
-    /// whether one does, they go in several transactions.
+    /// size. They go in several transactions if another table refers to it or keeps entries in one
+    /// of its indexes, or if the handle's scope hides that. A row that has children is refused.
     ///
     /// # Errors
     ///
     /// See [`TableError`].
     pub async fn clear_table(&self, table: &str) -> Result<(), TableError> {
-        let Clearing { ranges, is_cleared } = self.begin_clearing(table).await?;
+        let Clearing { ranges, is_cleared } = self.begin_clearing(table, true).await?;
         if !is_cleared {
             self.submit(&DeleteRanges { ranges }).await?;
         }
@@ -212,7 +242,7 @@ impl Plimsoll {
     ///
     /// See [`TableError`].
     pub async fn drop_table(&self, table: &str) -> Result<(), TableError> {
-        let mut ranges = self.begin_clearing(table).await?.ranges;
+        let mut ranges = self.begin_clearing(table, false).await?.ranges;
         self.shared
             .dropped
             .lock()
@@ -223,28 +253,44 @@ impl Plimsoll {
     }
 
     /// Checks that each row of a registered table has the index entries that it was written with,
-    /// and that each entry belongs to a row. It needs none of the table's code, and runs beside
-    /// writes.
+    /// that each entry belongs to a row, that the totals equal the sums of the rows, and that no
+    /// row lacks its parent. It needs none of the table's code, and runs beside writes.
+    ///
+    /// Totals are compared in one snapshot, and held in memory.
     ///
     /// # Errors
     ///
     /// See [`TableError`].
     pub async fn check_indexes(&self, table: &str) -> Result<IndexCheck, TableError> {
         let (state, mut check) = (self.table_state(table).await?, IndexCheck::default());
+        let expected = Expected::of(&state);
         let mut indexes: Vec<&str> = state.indexes.iter().map(|index| index.name.as_str()).collect();
         // Until an index that was added again is ready, rows list entries of the dropped one.
         let dropped = dropped_indexes_in(&state);
-        indexes.retain(|index| !dropped.contains(*index));
-        check.rows = self.check_links(table, &indexes, &mut check).await?;
+        indexes.retain(|index| !dropped.contains(*index) && !expected.is_total(index));
+        check.rows = self
+            .check_links(table, &indexes, Side::Rows(&expected), &mut check)
+            .await?;
         for index in &indexes {
-            check.entries += self.check_links(index, &[table], &mut check).await?;
+            check.entries += self
+                .check_links(index, &[table], Side::Entries(&expected), &mut check)
+                .await?;
+        }
+        if !expected.totals().is_empty() {
+            self.check_totals(table, &mut check).await?;
         }
         Ok(check)
     }
 
     /// Checks that each value of the table `from` is named by those to which it links in the tables
-    /// `to`. Returns how many values there are.
-    async fn check_links(&self, from: &str, to: &[&str], check: &mut IndexCheck) -> Result<u64, ReadError> {
+    /// `to`, and that the parents of rows exist. Returns how many values there are.
+    async fn check_links(
+        &self,
+        from: &str,
+        to: &[&str],
+        side: Side<'_>,
+        check: &mut IndexCheck,
+    ) -> Result<u64, ReadError> {
         let (mut rest, mut count) = (range_of(from), 0);
         loop {
             let page = self
@@ -259,39 +305,68 @@ impl Plimsoll {
             };
             (rest, count) = (rest.beyond(last, Direction::Forward), count + found.len() as u64);
             let mut links = Vec::new();
+            let mut parents = Vec::new();
             for (key, found) in &found {
                 match Annexed::of(found.value.as_bytes()) {
                     Some(annexed) => {
                         let is_checked = |link: &Key| name_in(link.as_bytes()).is_some_and(|name| to.contains(&name));
-                        links.extend(
-                            annexed
-                                .links()
-                                .filter(is_checked)
-                                .map(|link| (key, annexed.key_type, link)),
-                        );
+                        let all = side.links_of(key, &found.value).into_iter();
+                        links.extend(all.filter(is_checked).map(|link| (key, annexed.key_type, link)));
+                        if let Side::Rows(expected) = side {
+                            let all = expected.parents_of(key, &found.value).into_iter();
+                            parents.extend(all.map(|parent| (key, annexed.key_type, parent)));
+                        }
                     }
                     None if to.is_empty() => {}
                     None => check.note(|| format!("{key} was written raw, or by an earlier release")),
                 }
             }
-            let query = Query::keys(links.iter().map(|(.., link)| link.clone()));
-            let linked = self.read(ReadMode::At(page.at), query).await?.answer.keys;
-            for ((key, key_type, link), linked) in links.into_iter().zip(linked) {
-                let annexed = linked.as_ref().and_then(|linked| Annexed::of(linked.value.as_bytes()));
-                if annexed.is_none_or(|annexed| annexed.links().all(|back| back != *key)) {
-                    let what = if linked.is_none() {
-                        "is missing"
-                    } else {
-                        "does not belong to it"
-                    };
-                    check.note(|| format!("{} names {link}, which {what}", KeyType(key_type).show(key)));
-                }
+            let query = Query::keys(links.iter().chain(&parents).map(|(.., link)| link.clone()));
+            let mut linked = self.read(ReadMode::At(page.at), query).await?.answer.keys.into_iter();
+            for ((key, key_type, link), linked) in links.into_iter().zip(&mut linked) {
+                let what = match linked {
+                    Some(linked) if side.leads_back(&link, &linked.value, key) => continue,
+                    _ if matches!(side, Side::Entries(expected) if expected.may_be_outdated(key)) => continue,
+                    Some(_) => "does not belong to it",
+                    None => "is missing",
+                };
+                check.note(|| format!("{} names {link}, which {what}", KeyType(key_type).show(key)));
+            }
+            for ((key, key_type, parent), _) in parents.into_iter().zip(linked).filter(|(_, found)| found.is_none()) {
+                check.note(|| format!("{} refers to {parent}, which is missing", KeyType(key_type).show(key)));
             }
         }
     }
 
-    /// Finds the ranges of a table. If it shares an index, this removes its rows one by one.
-    async fn begin_clearing(&self, table: &str) -> Result<Clearing, TableError> {
+    async fn check_totals(&self, table: &str, check: &mut IndexCheck) -> Result<(), ReadError> {
+        let snapshot = self.snapshot(ReadMode::Strict).await?;
+        // A handle on a database elsewhere gets no lease.
+        let snapshot = snapshot.leased().await.unwrap_or(snapshot);
+        let state = snapshot.row(TABLES, table).await?.unwrap_or_default();
+        let mut sums = Expected::of(&state).sums();
+        let mut rows = snapshot.scan(Scan::forward(range_of(table), usize::MAX));
+        while let Some((_, row)) = rows.next().await? {
+            sums.add(&row.value);
+        }
+        sums.end_rows();
+        for range in sums.ranges() {
+            let mut entries = snapshot.scan(Scan::forward(range, usize::MAX));
+            while let Some((key, stored)) = entries.next().await? {
+                check.entries += 1;
+                if let Some(fault) = sums.compare(&key, &stored.value) {
+                    check.note(|| fault);
+                }
+            }
+        }
+        for fault in sums.missing() {
+            check.note(|| fault);
+        }
+        Ok(())
+    }
+
+    /// Finds the ranges of a table. If it shares an index, or stays in the catalog and other tables
+    /// refer to it, this removes its rows one by one.
+    async fn begin_clearing(&self, table: &str, stays: bool) -> Result<Clearing, TableError> {
         let all = match self
             .rows(ReadMode::Strict, TABLES, Scan::forward(TABLES.all(), usize::MAX))
             .await
@@ -301,30 +376,51 @@ impl Plimsoll {
             Err(ReadError::Refused(Refusal::OutOfScope { .. })) => None,
             all => Some(all?),
         };
-        let others: Vec<_> = all
-            .iter()
-            .flatten()
-            .filter(|(name, _)| name != table)
-            .flat_map(|(name, state)| state.ranges(name))
-            .collect();
+        let other_tables = || all.iter().flatten().filter(|(name, _)| name != table);
+        let others: Vec<_> = other_tables().flat_map(|(name, state)| state.ranges(name)).collect();
+        let references = Vec::from_iter(other_tables().flat_map(|(_, state)| Expected::of(state).references_to(table)));
         let (shared, own): (Vec<_>, Vec<_>) = self
             .table_state(table)
             .await?
             .ranges(table)
             .into_iter()
             .partition(|range| others.contains(range) || all.is_none() && *range != range_of(table));
-        while !shared.is_empty()
-            && let rows @ [_, ..] = &self.scan(range_of(table), REMOVED_AT_ONCE).await?[..]
-        {
-            self.submit(&Administer::DeleteRows(
-                rows.iter().map(|(key, _)| key.clone()).collect(),
-            ))
-            .await?;
+        // The range deletion refuses to drop a parent, and no row must be gone by then.
+        let is_cleared = match references.is_empty() {
+            true => !shared.is_empty(),
+            false => stays,
+        };
+        if is_cleared {
+            self.remove_rows(table, &references).await?;
         }
         Ok(Clearing {
             ranges: own,
-            is_cleared: !shared.is_empty(),
+            is_cleared,
         })
+    }
+
+    /// Removes all rows in several transactions. One that has children goes first, so that its
+    /// refusal leaves the table whole.
+    async fn remove_rows(&self, table: &str, references: &[ReferenceTo]) -> Result<(), TableError> {
+        for reference in references {
+            if let Some((entry, value)) = self.scan(reference.entries(), 1).await?.pop() {
+                let parent = Vec::from_iter(reference.parent_of(&entry, &value));
+                self.submit(&Administer::DeleteRows(parent)).await?;
+            }
+        }
+        let mut at_once = REMOVED_AT_ONCE;
+        while let rows @ [_, ..] = &self.scan(range_of(table), at_once).await?[..] {
+            let mut bytes = 0;
+            let fitting = rows.iter().take_while(|(_, value)| {
+                let fits = bytes < REMOVED_BYTES;
+                bytes += value.as_bytes().len();
+                fits
+            });
+            let keys = Vec::from_iter(fitting.map(|(key, _)| key.clone()));
+            at_once = (2 * keys.len()).min(SHORT_ROWS_REMOVED_AT_ONCE);
+            self.submit(&Administer::DeleteRows(keys)).await?;
+        }
+        Ok(())
     }
 
     pub(crate) fn own<'a>(&self, table: &'a Definition) -> OwnTable<'a> {

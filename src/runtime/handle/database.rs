@@ -357,6 +357,9 @@ impl Plimsoll {
         let submit = |replica: &Calls| {
             self.scoped(replica).submit(partition, || {
                 let mut copy = Transaction::new(id, transaction.call.clone(), Footprint::default());
+                if let Some(client) = self.client.as_deref().and_then(|caller| caller.client()) {
+                    copy.header.caller = Some(client.name.clone());
+                }
                 if !transaction.footprint.is_empty() {
                     copy.footprint = transaction.footprint.clone();
                 }

@@ -316,7 +316,7 @@ pub enum ChangeMembersError {
 #[non_exhaustive]
 pub enum QueryError {
     /// The function has refused, panicked, tried to write, or exceeded a limit.
-    #[error("aborted: {}", key_types::in_words(abort))]
+    #[error("aborted: {}", of_query(abort))]
     #[non_exhaustive]
     Aborted {
         /// The snapshot that it saw.
@@ -339,6 +339,16 @@ pub enum QueryError {
     /// The handle has [`LIVE_QUERIES_MAX`] live queries already.
     #[error("the limit of {LIVE_QUERIES_MAX} different live queries is reached; end some, or use another node")]
     TooManyLive,
+    /// The query has raised its cost limit.
+    #[error("query {0} cannot be live, because `cost_mib` raises its limit; call it when needed, or read a total")]
+    NotLive(String),
+}
+
+fn of_query(abort: &Abort) -> String {
+    match abort {
+        Abort::TooCostly { limit } => plimsoll_core::thunk::query::too_costly(*limit),
+        _ => key_types::in_words(abort),
+    }
 }
 
 impl QueryError {

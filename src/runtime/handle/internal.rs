@@ -13,7 +13,7 @@ use crate::runtime::SubmitError;
 use crate::runtime::remote::status::Part;
 use plimsoll_core::id::{NodeId, TransactionId};
 use plimsoll_core::record::Submitted;
-use plimsoll_core::transaction::Settlement;
+use plimsoll_core::transaction::{Settlement, ThunkId};
 use plimsoll_engine::client::admit_submitted;
 
 #[doc(hidden)]
@@ -44,6 +44,20 @@ impl Plimsoll {
         let first = nodes.iter().copied().filter(is_own).min();
         nodes.retain(|node| Some(*node) == first || !is_own(node));
         self.poll(nodes, Part::Figures, |status| status.figures).await
+    }
+
+    /// The beginning of the id of each thunk's last panic that any of these nodes has logged. Ids
+    /// begin with their time, so the greatest is the latest.
+    pub async fn last_panics_of(&self, nodes: Vec<NodeId>) -> BTreeMap<ThunkId, String> {
+        let by_node: Vec<_> = self.poll(nodes, Part::Panics, |status| status.panics).await;
+        let mut latest = BTreeMap::<ThunkId, String>::new();
+        for (thunk, id) in by_node.into_iter().flat_map(|(_, panics)| panics) {
+            let known = latest.entry(thunk).or_default();
+            if id > *known {
+                *known = id;
+            }
+        }
+        latest
     }
 
     /// The queries and dry runs that have been running for seconds, likewise.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::Shared;
 use futures_util::stream::{Stream, unfold};
-use plimsoll_core::thunk::query::{Queried, query_arguments, query_call, query_id};
+use plimsoll_core::thunk::query::{Queried, is_report, query_arguments, query_call, query_id};
 use plimsoll_engine::client::live::Due;
 use plimsoll_engine::client::live_results::{Fingerprint, Update};
 use tokio::task::JoinSet;
@@ -78,10 +78,14 @@ impl Plimsoll {
     ///
     /// # Errors
     ///
-    /// The query cannot run, or the handle has [`LIVE_QUERIES_MAX`] others, or their arguments
-    /// fill their part of the memory budget. That the function aborts is a result, which
-    /// [`Live::next`] returns.
+    /// The query cannot run or has raised its cost limit, or the handle has [`LIVE_QUERIES_MAX`]
+    /// others, or their arguments fill their part of the memory budget. That the function aborts is
+    /// a result, which [`Live::next`] returns.
     pub async fn live<Q: QueryFn>(&self, query: &Q) -> Result<Live<Q::Output>, QueryError> {
+        // A remote handle need not have registered the query.
+        if is_report(Q::__COST_MAX) {
+            return Err(QueryError::NotLive(Q::NAME.to_owned()));
+        }
         let Live { subscriber, .. } = self.live_encoded(Q::NAME, query_arguments(query)?).await?;
         Ok(Live {
             subscriber,
@@ -99,6 +103,9 @@ impl Plimsoll {
     ) -> Compiled<'a, Result<Live<Value>, QueryError>> {
         Box::pin(async move {
             check_runtime().map_err(ReadError::from)?;
+            if self.registry().is_report(&query_id(name)) {
+                return Err(QueryError::NotLive(name.to_owned()));
+            }
             let client = self.client.as_ref().and_then(|caller| caller.client().cloned());
             let subscriber = Subscriber::join(self, (query_id(name), arguments, client, self.ignored.clone()))?;
             subscriber.run_in(ReadMode::Strict).await?;

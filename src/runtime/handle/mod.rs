@@ -1,6 +1,7 @@
 //! The handle on a database, and its methods.
 
 pub(crate) mod actions;
+pub(crate) mod captures;
 pub(crate) mod catalog;
 pub(crate) mod consume;
 pub(crate) mod database;
@@ -9,6 +10,7 @@ pub(crate) mod error;
 mod feed;
 mod given_ids;
 mod groups;
+mod history;
 mod ids;
 mod internal;
 pub(super) mod key_types;
@@ -35,6 +37,7 @@ mod steered;
 mod subscribed;
 mod tables;
 mod together;
+mod totals;
 mod turns;
 pub(crate) mod watch;
 

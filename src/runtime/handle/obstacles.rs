@@ -7,14 +7,17 @@ use super::database::Plimsoll;
 use super::error::ReadError;
 use plimsoll_core::codec::value::annex::annex_at;
 use plimsoll_core::key::{Direction, Key, KeyRange, Value};
-use plimsoll_core::table::catalog::TableState;
+use plimsoll_core::table::catalog::{TABLES, TableState};
+use plimsoll_core::table::checking::Expected;
 use plimsoll_core::table::own::Findings;
+use plimsoll_core::table::writing::owner_of;
 use plimsoll_core::table::{Definition, dropped_indexes_in, name_in, range_of};
 use plimsoll_protocol::{Query, ReadMode, Scan};
 
 const ROWS_AT_ONCE: usize = 500;
 const PROBLEMS_NAMED: usize = 3;
 const DUPLICATES_NAMED: usize = 10;
+const ORPHANS_NAMED: usize = 10;
 
 /// A search through a table whose build has failed. It stays at a row until that is corrected, so
 /// to look again costs a few reads.
@@ -49,12 +52,14 @@ impl Search {
     ) -> Result<Progress, ReadError> {
         let scan = Scan::forward(self.rest.clone(), self.rows_at_once);
         let page = database.read(mode, Query::scan(scan)).await?;
+        let rows = page.answer.ranges.into_iter().flatten();
+        let rows = Vec::from_iter(rows.map(|(key, row)| (key, row.value)));
         let (check, mut progress) = (database.own(table).row_check(state), Progress::Clear);
-        let dropped = dropped_indexes_in(state);
-        for (key, row) in page.answer.ranges.iter().flatten() {
-            if check(key, &row.value).is_err()
-                || database.is_duplicate(mode, table, (key, &row.value), &dropped).await?
-            {
+        let duplicate = database.first_duplicate(mode, (table, state), &rows).await?;
+        let orphans = database.orphans_among(ReadMode::At(page.at), table, &rows).await?;
+        for (key, row) in &rows {
+            let is_orphan = orphans.first().is_some_and(|(orphan, _)| orphan == key);
+            if check(key, row).is_err() || duplicate == Some(key) || is_orphan {
                 self.rows_at_once = 1;
                 return Ok(Progress::Blocked);
             }
@@ -81,38 +86,95 @@ impl Plimsoll {
         }
     }
 
-    /// Whether a row lacks a unique entry because another row holds that. A row may list an entry
-    /// of the `dropped` indexes without holding it.
-    async fn is_duplicate(
+    /// The first of these rows that lacks a unique entry because another row holds that. A row may
+    /// list an entry of a dropped index without holding it.
+    async fn first_duplicate<'r>(
+        &self,
+        mode: ReadMode,
+        (table, state): (&Definition, &TableState),
+        rows: &'r [(Key, Value)],
+    ) -> Result<Option<&'r Key>, ReadError> {
+        let dropped = dropped_indexes_in(state);
+        let mut claims = Vec::new();
+        for (key, row) in rows {
+            let mut held = links(key, row);
+            held.retain(|link| name_in(link.as_bytes()).is_none_or(|index| !dropped.contains(index)));
+            let claimed = self.own(table).unique_keys(key, row).into_iter();
+            claims.extend(claimed.filter(|entry| !held.contains(entry)).map(|entry| (key, entry)));
+        }
+        let entries = Vec::from_iter(claims.iter().map(|(_, entry)| entry.clone()));
+        let entries = self.values_at(mode, entries).await?;
+        for ((key, entry), stored) in claims.iter().zip(entries) {
+            let Some(owner) = stored.as_ref().and_then(owner_of).filter(|owner| owner != *key) else {
+                continue;
+            };
+            // The owner may be a row of another table that shares the index.
+            let of_owner = name_in(owner.as_bytes()).unwrap_or_default();
+            let expected = Expected::of(&self.row(mode, TABLES, of_owner).await?.unwrap_or_default());
+            let row = self.values_at(mode, vec![owner.clone()]).await?.pop().flatten();
+            if row.is_some_and(|row| expected.entries_of(&owner, &row).contains(entry)) {
+                return Ok(Some(*key));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Those of these rows whose parent is missing, in order and each with the key of that.
+    async fn orphans_among(
         &self,
         mode: ReadMode,
         table: &Definition,
-        (key, row): (&Key, &Value),
-        dropped: &BTreeSet<String>,
-    ) -> Result<bool, ReadError> {
-        let claimed = self.own(table).unique_keys(key, row);
-        let mut held = links(key, row);
-        held.retain(|link| name_in(link.as_bytes()).is_none_or(|index| !dropped.contains(index)));
-        for entry in claimed.into_iter().filter(|entry| !held.contains(entry)) {
-            if let Some(owner) = self.links_at(mode, &entry).await?.pop()
-                && owner != *key
-                && self.links_at(mode, &owner).await?.contains(&entry)
-            {
-                return Ok(true);
-            }
+        rows: &[(Key, Value)],
+    ) -> Result<Vec<(Key, Key)>, ReadError> {
+        let mut references = Vec::new();
+        for (key, row) in rows {
+            references.extend(
+                table
+                    .parents_of((key, row))
+                    .into_iter()
+                    .map(|parent| (key.clone(), parent)),
+            );
         }
-        Ok(false)
+        let parents = Vec::from_iter(references.iter().map(|(_, parent)| parent.clone()));
+        let parents = self.values_at(mode, parents).await?;
+        let orphans = references.into_iter().zip(parents).filter(|(_, found)| found.is_none());
+        Ok(orphans.map(|(reference, _)| reference).collect())
     }
 
-    async fn links_at(&self, mode: ReadMode, key: &Key) -> Result<Vec<Key>, ReadError> {
-        let found = self
-            .read(mode, Query::keys([key.clone()]))
-            .await?
-            .answer
-            .keys
-            .pop()
-            .flatten();
-        Ok(found.map_or(Vec::new(), |found| links(key, &found.value)))
+    /// The first rows of a table that would refer to a missing row, in words.
+    pub(super) async fn orphans_in(&self, table: &Definition) -> Result<Vec<String>, ReadError> {
+        let registry = self.registry();
+        let show = |key: &Key| {
+            let table = registry
+                .tables()
+                .find(|table| Some(table.name()) == name_in(key.as_bytes()));
+            table.map_or_else(|| key.to_string(), |table| table.key_type().show(key))
+        };
+        let (mut rest, mut orphans) = (range_of(table.name()), Vec::new());
+        while orphans.len() < ORPHANS_NAMED {
+            let scan = Scan::forward(rest.clone(), ROWS_AT_ONCE);
+            let page = self.read(ReadMode::Strict, Query::scan(scan)).await?;
+            let rows = page.answer.ranges.into_iter().flatten();
+            let rows = Vec::from_iter(rows.map(|(key, row)| (key, row.value)));
+            let Some((last, _)) = rows.last() else { break };
+            rest = rest.beyond(last, Direction::Forward);
+            for (row, parent) in self.orphans_among(ReadMode::At(page.at), table, &rows).await? {
+                let (row, parent) = (show(&row), show(&parent));
+                orphans.push(format!(
+                    "{row} refers to {parent}, which does not exist; correct that first"
+                ));
+            }
+        }
+        orphans.truncate(ORPHANS_NAMED);
+        Ok(orphans)
+    }
+
+    async fn values_at(&self, mode: ReadMode, keys: Vec<Key>) -> Result<Vec<Option<Value>>, ReadError> {
+        if keys.is_empty() {
+            return Ok(Vec::new());
+        }
+        let found = self.read(mode, Query::keys(keys)).await?.answer.keys;
+        Ok(found.into_iter().map(|found| Some(found?.value)).collect())
     }
 
     /// Reads all rows with this program's type. Returns whether any needs an alias or a conversion,
@@ -156,10 +218,7 @@ impl Plimsoll {
         while stale.len() < state.indexes.len()
             && let rows @ [.., (last, _)] = &self.scan(rest.clone(), ROWS_AT_ONCE).await?[..]
         {
-            stale.extend(
-                rows.iter()
-                    .flat_map(|(key, value)| own.stale_indexes(state, (key, value))),
-            );
+            stale.extend(own.stale_indexes(state, rows));
             rest = rest.beyond(last, Direction::Forward);
         }
         Ok(stale)

@@ -190,6 +190,8 @@ impl Plimsoll {
             "table {name} is {}",
             if stored.is_some() { "changed" } else { "added" }
         ));
+        let history = self.get(plimsoll_core::key::history::state_key(name)).await?;
+        plan.changes.extend(table.history_change(history.as_ref()));
         let (after, before) = match table.applied_to(stored.clone()) {
             Ok(after) => (after, stored.unwrap_or_default()),
             Err(why) => {
@@ -203,6 +205,17 @@ impl Plimsoll {
                 index.name
             ));
             built.insert(index.name.clone());
+        }
+        for total in table.hashed_totals().filter(|total| built.contains(*total)) {
+            if self.layout().is_some() {
+                plan.changes.push(format!(
+                    "total {total} is hashed, so writes of table {name} will span groups; to avoid that, begin its \
+                     `by` with the table's partition"
+                ));
+            }
+        }
+        if table.has_references() {
+            plan.refusals.extend(self.orphans_in(table).await?);
         }
         let dropped = before
             .indexes

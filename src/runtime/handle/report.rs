@@ -19,6 +19,9 @@ use plimsoll_protocol::Reply;
 /// How long a node's process may take to answer. It does so without its replica.
 const PROCESS_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A node that is slow to grant a lease must not delay its renewal at the others for long.
+const LEASE_TIMEOUT: Duration = Duration::from_secs(5);
+
 const STOPPED: &str = "it has stopped";
 const NOT_RUNNING: &str = "its replica is not running";
 
@@ -208,6 +211,15 @@ impl Plimsoll {
     pub async fn note_backup(&self, upto: Hlc) {
         let tell = |node| timeout(PROCESS_TIMEOUT, self.request(node, Request::BackedUp(upto)));
         join_all(self.asked_nodes().into_iter().map(tell)).await;
+    }
+
+    /// Has the nodes elsewhere keep a snapshot for another
+    /// [`VERSION_RETENTION`](crate::limits::VERSION_RETENTION), as far as they answer.
+    pub async fn renew_lease(&self, at: Hlc) {
+        let Some(network) = &self.shared.network else { return };
+        let remotes = self.asked_nodes().into_iter().filter_map(|node| network.remote(node));
+        let request = &Request::Lease(at);
+        join_all(remotes.map(async |remote| timeout(LEASE_TIMEOUT, remote.request(request)).await)).await;
     }
 
     /// A replica knows nothing of the network, so the node adds its certificate to its own status.

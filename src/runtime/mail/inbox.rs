@@ -9,6 +9,7 @@ use tokio::sync::mpsc::{OwnedPermit, Receiver, Sender, channel};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::calls::{Caller, Calls, ReaderHere};
+use super::panics::KeptPanics;
 use super::pool::SharedPool;
 use crate::runtime::descriptors::Serving;
 use crate::runtime::time::ClusterClock;
@@ -60,8 +61,11 @@ pub(crate) struct ReplicaHandle {
     /// Calls have a small channel of their own. So frames do not wait behind calls, and a caller
     /// that calls too much is refused at once.
     pub(crate) calls: Calls,
+    /// A reader for leases only, which a replica has even if it lacks some groups.
+    pub(crate) lessor: ReaderHere,
     pub(crate) clock: Arc<ClusterClock>,
     pub(crate) pool: Arc<SharedPool>,
+    pub(crate) panics: Arc<KeptPanics>,
     pub(crate) serving: Serving,
 }
 
@@ -101,9 +105,11 @@ pub(crate) struct Inbox {
     pub(crate) gate: Arc<Gate>,
     /// Where the replica puts the reader that reads it without a call.
     pub(crate) reader: ReaderHere,
+    pub(crate) lessor: ReaderHere,
     /// Where the replica says what time it is.
     pub(crate) clock: Arc<ClusterClock>,
     pub(crate) pool: Arc<SharedPool>,
+    pub(crate) panics: Arc<KeptPanics>,
     pub(crate) serving: Serving,
 }
 
@@ -119,8 +125,10 @@ pub(crate) fn inbox(node: NodeId, submissions_max: usize) -> (ReplicaHandle, Inb
         stop: Arc::new(Mutex::new(inbox.clone().try_reserve_owned().ok())),
         inbox,
         calls: calls_in,
+        lessor: Arc::default(),
         clock: Arc::default(),
         pool: SharedPool::new(),
+        panics: Arc::default(),
         serving: Serving::default(),
     };
     let inbox = Inbox {
@@ -128,8 +136,10 @@ pub(crate) fn inbox(node: NodeId, submissions_max: usize) -> (ReplicaHandle, Inb
         calls,
         gate,
         reader,
+        lessor: Arc::clone(&handle.lessor),
         clock: Arc::clone(&handle.clock),
         pool: Arc::clone(&handle.pool),
+        panics: Arc::clone(&handle.panics),
         serving: handle.serving.clone(),
     };
     (handle, inbox)

@@ -4,5 +4,6 @@
 pub(crate) mod calls;
 pub(crate) mod code;
 pub(crate) mod inbox;
+pub(crate) mod panics;
 pub(crate) mod pool;
 pub(crate) mod transport;

@@ -6,7 +6,7 @@ use plimsoll_engine::engine::{Call, Input, Relayed};
 
 use crate::net;
 use crate::runtime::mail::calls::{Origin, Relay};
-use crate::runtime::remote::wire::Request;
+use crate::runtime::remote::wire::{CallOrigin, Request};
 use crate::runtime::server::serving::Served;
 
 pub(super) fn of(served: &Served) -> Relay {
@@ -19,10 +19,17 @@ pub(super) fn of(served: &Served) -> Relay {
         {
             caller.set_origin(Origin::Limited(Arc::new(net::Caller::Writer((**client).clone()))));
         }
+        let name = match &call {
+            Call::Submit { transaction, .. } => transaction.header.caller.clone(),
+            _ => None,
+        };
         let remote = neighbours.upgrade().and_then(|neighbours| neighbours.remote(to));
-        let Some((remote, (request, ticket))) = remote.zip(Request::of(call)) else {
+        let Some((remote, (mut request, ticket))) = remote.zip(Request::of(call)) else {
             return drop(engine.send(Input::Relayed(caller, None, Relayed::NotSent)));
         };
+        if let (Request::Call(call), Some(name)) = (&mut request, name) {
+            call.origin = CallOrigin::RelayedFor(Box::new(name));
+        }
         let registry = code.current();
         tokio::spawn(async move {
             let answer = remote.relay(request, &registry, &caller).await;

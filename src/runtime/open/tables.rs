@@ -14,6 +14,7 @@ use crate::runtime::handle::key_types;
 use crate::runtime::handle::shared::Shared;
 use crate::runtime::setup::failure::OpenError;
 use crate::runtime::setup::machine;
+use plimsoll_core::id::NodeId;
 use plimsoll_core::schedule::FAILURES;
 use plimsoll_core::table::catalog::{TABLES, job_of};
 use plimsoll_core::table::own::Findings;
@@ -126,6 +127,12 @@ pub(super) async fn keep_up(shared: Weak<Shared>) {
         .filter(|shared| !shared.have_all_stopped())
         .map(Plimsoll::new)
     {
+        if upkeep.awaits_level()
+            && let Ok(code) = timeout(READ_WITHIN, database.code_of(own_nodes(&database))).await
+            && let Some(level) = code.values().map(|code| code.level).max()
+        {
+            upkeep.on_level(level);
+        }
         let (active, dropped) = (database.shared.code.rollout().active.clone(), &database.shared.dropped);
         let is_dropped = |table: &str| dropped.lock().unwrap_or_else(PoisonError::into_inner).contains(table);
         match upkeep.next(active.as_deref(), is_dropped) {
@@ -158,6 +165,10 @@ pub(super) async fn keep_up(shared: Weak<Shared>) {
             }
         }
     }
+}
+
+fn own_nodes(database: &Plimsoll) -> Vec<NodeId> {
+    database.shared.own.iter().map(|replica| replica.node).collect()
 }
 
 async fn wake(database: &Plimsoll, jobs: &Administer) {

@@ -11,11 +11,11 @@ use crate::runtime::mail::calls::Calls;
 use plimsoll_core::codec::decode_value;
 use plimsoll_core::feed::access::{is_key_in, is_range_in};
 use plimsoll_core::feed::keys::table_of_key;
-use plimsoll_core::key::{Key, KeyRange};
+use plimsoll_core::key::{Key, KeyRange, history};
 use plimsoll_core::role::{Role, Scope};
 use plimsoll_core::thunk::{DeleteRange, Refuse, Reservations, Reserve, Resolve, Restoring, Submitted};
 use plimsoll_core::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
-use plimsoll_engine::engine::restores::{any_data, is_of_restore};
+use plimsoll_engine::engine::restores::{any_data, is_of_restore, rewrites_history};
 use plimsoll_engine::engine::state::confined;
 use plimsoll_engine::engine::{Answer, Call, Tried};
 use plimsoll_protocol::{Query, ReadMode, Refusal, Reply};
@@ -32,11 +32,13 @@ fn needed(request: &Request) -> Role {
         Request::NodeStatus(_) | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Role::Reader,
         Request::Read { .. } | Request::Changes(_) | Request::Status(_) | Request::Trace(_) => Role::Reader,
         Request::BackedUp(_) | Request::Layout | Request::LateRules | Request::AdmitsEarlierNodes => Role::Reader,
-        Request::Testimony | Request::Written(_) | Request::AnnounceWatch => Role::Reader,
+        Request::Testimony | Request::Written(_) | Request::AnnounceWatch | Request::Lease(_) => Role::Reader,
         Request::Results(..) | Request::Acquaintances => Role::Node,
         Request::Call(call) if call.is_dry_run() => Role::Reader,
         Request::Call(_) => Role::Writer,
         Request::Change(_) | Request::Resume(_) | Request::Scrub | Request::Place(_) => Role::Admin,
+        // A capture has the arguments of other clients, and rows of any table.
+        Request::Capture(_) => Role::Admin,
     }
 }
 
@@ -62,6 +64,7 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
         return match request {
             Request::Read { query, .. } => check_query(caller, query),
             Request::Changes(query) => check_range(caller, &query.range),
+            Request::Capture(_) => check_everything(caller),
             // Only a client that may read everything can have taken a backup.
             Request::BackedUp(_) => check_range(caller, &KeyRange::from(Key::default())),
             // These touch no keys, or are transactions.
@@ -69,7 +72,7 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
             Request::NodeStatus(_) | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Ok(()),
             Request::Layout | Request::LateRules | Request::Testimony | Request::AdmitsEarlierNodes => Ok(()),
             Request::Change(_) | Request::Resume(_) | Request::Scrub | Request::Place(_) => Ok(()),
-            Request::Acquaintances | Request::AnnounceWatch => Ok(()),
+            Request::Acquaintances | Request::AnnounceWatch | Request::Lease(_) => Ok(()),
             // The answer has only keys that the caller may read.
             Request::Written(_) => Ok(()),
         };
@@ -116,6 +119,14 @@ pub(crate) async fn check_restore(caller: &Caller, replica: &Calls) -> Result<()
     Err(Refusal::NotAllowed { name, held, needed })
 }
 
+/// Checks that a caller has no scope, of keys or of thunks.
+fn check_everything(caller: &Caller) -> Result<(), Refusal> {
+    match caller.client().is_some_and(|client| client.scope != Scope::default()) {
+        true => Err(out_of_scope(caller, "the calls and rows in a capture".to_owned())),
+        false => Ok(()),
+    }
+}
+
 /// Checks whether a caller may read this.
 pub(crate) fn check_query(caller: &Caller, query: &Query) -> Result<(), Refusal> {
     let ranges = query.ranges.iter().map(|scan| &scan.range);
@@ -130,6 +141,11 @@ pub(crate) fn check_range(caller: &Caller, range: &KeyRange) -> Result<(), Refus
 /// Checks whether a caller may submit this transaction, or run it dry. Its thunk, and all that it
 /// may touch, must lie in the caller's scope. On an error nothing has happened.
 pub(crate) fn check_transaction(caller: &Caller, transaction: &Transaction) -> Result<(), Refusal> {
+    if caller.role() == Role::Writer && rewrites_history(&transaction.call.thunk, &transaction.call.arguments) {
+        let (name, held, needed) = (caller.name(), Role::Writer, Role::Admin);
+        tracing::warn!(target: ADMINISTRATION, role = %held, name, %needed, "refused to change the history of rows");
+        return Err(Refusal::NotAllowed { name, held, needed });
+    }
     let Some(client) = caller.client().filter(|client| client.scope != Scope::default()) else {
         return Ok(());
     };
@@ -137,7 +153,12 @@ pub(crate) fn check_transaction(caller: &Caller, transaction: &Transaction) -> R
     let keys = footprint.reads.iter().chain(&footprint.writes);
     // The range that it deletes is among those of its footprint.
     let keys = keys.filter(|key| !key.is_system() || **key != DeleteRange::key());
-    check_touched(caller, keys, footprint.ranges.iter())?;
+    // An open transaction names its whole scope, and is kept out of the history when it runs.
+    let is_scope = |range: &KeyRange| {
+        let mut prefixes = client.scope.keys.iter().cloned().map(KeyRange::prefix);
+        history::overlaps(range) && transaction.call.is_open() && prefixes.any(|prefix| prefix == *range)
+    };
+    check_touched(caller, keys, footprint.ranges.iter().filter(|range| !is_scope(range)))?;
     let malformed = |_| out_of_scope(caller, "keys in arguments that cannot be decoded".to_owned());
     let thunk = &transaction.call.thunk;
     if *thunk == ThunkId::of::<Reserve>() {

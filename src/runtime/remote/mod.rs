@@ -1,6 +1,7 @@
 //! Databases in other processes: how a call and its answer travel, and where nodes are.
 
 pub(crate) mod allowed;
+pub(crate) mod captures;
 pub(crate) mod codec;
 pub(crate) mod common;
 pub(crate) mod directory;

@@ -500,6 +500,7 @@ impl Remote {
                 Ok(answer) => Some(answer),
                 Err(error) => self.answer_of(Ok(error.into()), is_snapshot_read),
             },
+            Ok(Response::Captured(response)) => Some(Answer::Captured(response)),
             Ok(Response::Traced(trace)) => Some(Answer::Traced(trace)),
             Ok(Response::OtherSignature) => {
                 self.typing.on_other_signature();
@@ -513,7 +514,7 @@ impl Remote {
             Ok(Response::Lost | Response::Directory(_) | Response::Genesis(..) | Response::Silent(_))
             | Ok(Response::Results(_) | Response::Unfounded(_) | Response::Layout(_) | Response::LateRules(_))
             | Ok(Response::AdmitsEarlierNodes(_) | Response::Testimony(_) | Response::Written(_))
-            | Ok(Response::Acquaintances(_))
+            | Ok(Response::Acquaintances(_) | Response::Leased(_))
             | Err(NoResponse::Unknown) => None,
         }
     }

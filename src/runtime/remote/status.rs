@@ -19,6 +19,7 @@ use crate::runtime::process::{Process, ProcessStatus};
 use plimsoll_core::codec::{decode_plain, encode_plain};
 use plimsoll_core::encoding::{Decode, Encode};
 use plimsoll_core::thunk::meter::Figures;
+use plimsoll_core::transaction::ThunkId;
 use plimsoll_engine::engine::{
     Answer, Call, CodeStatus, GroupLoad, HealingStatus, Health, LongRun, ReplicaStatus, Rollout,
 };
@@ -37,10 +38,11 @@ pub(crate) enum Part {
     Uptime = 7,
     LongRuns = 8,
     Figures = 9,
+    Panics = 10,
 }
 
 impl Part {
-    pub(crate) const ALL: [Self; 10] = [
+    pub(crate) const ALL: [Self; 11] = [
         Self::Replica,
         Self::Health,
         Self::Code,
@@ -51,6 +53,7 @@ impl Part {
         Self::Uptime,
         Self::LongRuns,
         Self::Figures,
+        Self::Panics,
     ];
 
     fn tag(self) -> u32 {
@@ -65,6 +68,7 @@ impl Part {
             Self::Code => Some(Call::Code),
             Self::Groups => Some(Call::Groups),
             Self::Process | Self::Builds | Self::Healing | Self::Uptime | Self::LongRuns | Self::Figures => None,
+            Self::Panics => None,
         }
     }
 }
@@ -124,6 +128,8 @@ pub(crate) struct NodeStatus {
     pub(crate) long_runs: Option<Vec<LongRun>>,
     /// The calls and times of the program's functions.
     pub(crate) figures: Option<Vec<Figures>>,
+    /// The beginning of the id of each thunk's last logged panic.
+    pub(crate) panics: Option<Vec<(ThunkId, String)>>,
     pub(crate) replica_error: Option<ReplicaError>,
 }
 
@@ -165,6 +171,7 @@ impl StatusSource<'_> {
                 Part::Uptime => status.uptime = Some(self.uptime),
                 Part::LongRuns => status.long_runs = Some(self.replica.pool.long_runs()),
                 Part::Figures => status.figures = Some(self.code.figures()),
+                Part::Panics => status.panics = Some(self.replica.panics.latest()),
             }
         }
         for sent in pending {
@@ -233,6 +240,7 @@ impl NodeStatus {
             Part::Uptime => self.uptime.as_ref().map(part_bytes),
             Part::LongRuns => self.long_runs.as_ref().map(part_bytes),
             Part::Figures => self.figures.as_ref().map(part_bytes),
+            Part::Panics => self.panics.as_ref().map(part_bytes),
         }
     }
 
@@ -248,6 +256,7 @@ impl NodeStatus {
             Part::Uptime => self.uptime = Some(decode_plain(bytes)?),
             Part::LongRuns => self.long_runs = Some(decode_plain(bytes)?),
             Part::Figures => self.figures = Some(decode_plain(bytes)?),
+            Part::Panics => self.panics = Some(decode_plain(bytes)?),
         }
         Ok(())
     }

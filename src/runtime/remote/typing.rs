@@ -60,7 +60,9 @@ impl Typing {
                 thunks: client.scope.thunks.clone(),
             })
         });
-        call.origin = CallOrigin::Relayed { client };
+        if client.is_some() || matches!(call.origin, CallOrigin::Direct) {
+            call.origin = CallOrigin::Relayed { client };
+        }
     }
 
     /// `signature` is `None` for a type that cannot be compared.

@@ -3,6 +3,7 @@
 //! A transaction travels as its id, its thunk and its arguments. The node computes the footprint
 //! itself, and trusts no footprint from outside.
 
+use plimsoll_core::capture::{CaptureRequest, CaptureResponse};
 use plimsoll_core::encoding::{Decode, Encode};
 use plimsoll_core::groups::{Layout, Rule};
 use plimsoll_core::record::Submitted;
@@ -18,6 +19,7 @@ use plimsoll_core::codec::{decode_plain, decode_value, encode_plain};
 use plimsoll_core::id::{GenesisId, GroupId, NodeId, TransactionId};
 use plimsoll_core::key::Key;
 use plimsoll_core::key::Value;
+use plimsoll_core::role::ClientName;
 use plimsoll_core::thunk::ignored::Ignored;
 use plimsoll_core::thunk::{Registry, Resolve};
 use plimsoll_core::time::Hlc;
@@ -76,6 +78,10 @@ pub(crate) enum Request {
     Acquaintances,
     /// Has the node keep the following changes at hand, because a watch is about to begin.
     AnnounceWatch,
+    /// Has the node keep this snapshot for a while longer, because a long read goes on.
+    Lease(Hlc),
+    /// Lists or captures recent transactions.
+    Capture(Box<CaptureRequest>),
 }
 
 /// A call of a thunk or a query function, from a caller that may run another build.
@@ -127,6 +133,8 @@ pub(crate) enum CallOrigin {
         /// `None` unless the receiver needs the client's scope or name.
         client: Option<Box<RelayedClient>>,
     },
+    /// The same for the transaction of a client without a scope, whose name goes into the record.
+    RelayedFor(Box<ClientName>),
 }
 
 /// The client for which a member relays a call, and its scope.
@@ -235,6 +243,7 @@ impl Request {
             Call::Groups => Self::status_part(Part::Groups),
             Call::Resume(groups) => Self::Resume(groups),
             Call::Place(rules) => Self::Place(rules),
+            Call::Capture(request) => Self::Capture(request),
             Call::Resign => return None,
         };
         Some((request, None))
@@ -304,6 +313,9 @@ pub(crate) enum Response {
     AdmitsEarlierNodes(bool),
     Acquaintances(Vec<Acquaintance>),
     WatchAnnounced,
+    /// Whether the node keeps the snapshot.
+    Leased(bool),
+    Captured(Box<CaptureResponse>),
 }
 
 /// Which keys of a client's live queries are written.
@@ -405,6 +417,7 @@ impl From<Answer> for Answered {
             Answer::WatchAnnounced => return Response::WatchAnnounced.into(),
             Answer::Status(status) => return Response::Status(status).into(),
             Answer::Silent(nodes) => return Response::Silent(nodes).into(),
+            Answer::Captured(response) => return Response::Captured(response).into(),
             Answer::Traced(trace) => return Response::Traced(trace).into(),
             Answer::Inspected(_) | Answer::Code(_) | Answer::Health(_) | Answer::Groups(_) => {
                 return Response::status_with(|status| status.add_answer(answer)).into();

@@ -1,6 +1,10 @@
 //! What the endpoint of a node serves: its replica, and what the node knows beside it.
 
 use std::sync::{Arc, Once, OnceLock};
+use std::time::Duration;
+
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{sleep, timeout};
 
 use super::neighbours::Neighbours;
 use crate::net::Caller;
@@ -10,7 +14,9 @@ use crate::runtime::process::Process;
 use crate::runtime::time::Clocks;
 use plimsoll_core::id::NodeId;
 use plimsoll_core::key::Value;
+use plimsoll_core::limits::{LEASED_SNAPSHOT_AGE_MAX, VERSION_RETENTION};
 use plimsoll_core::time::Hlc;
+use plimsoll_engine::client::failover::PAUSE;
 use plimsoll_engine::engine::{Answer, Budget, Call};
 use plimsoll_engine::executor::{Journal, JournalCursor, JournalPage, WeakJournal};
 use plimsoll_engine::replica::Genesis;
@@ -64,6 +70,35 @@ impl Served {
 
     pub(crate) fn on_started(&self, genesis: Genesis, journal: &Journal) {
         self.started.get_or_init(|| (genesis, journal.downgrade()));
+    }
+
+    /// Keeps a snapshot for another [`VERSION_RETENTION`], and returns whether it does. Each lease
+    /// ends by itself, so a client that has died holds nothing.
+    pub(crate) async fn lease(&self, at: Hlc, permit: OwnedSemaphorePermit) -> bool {
+        let age_ms = |now_ms: u64| now_ms.saturating_sub(at.unix_millis());
+        let age = self.replica.clock.unix_millis().map(age_ms).map(Duration::from_millis);
+        let (Some(reader), Some(age)) = (self.replica.lessor.get(), age) else {
+            return false;
+        };
+        if age > LEASED_SNAPSHOT_AGE_MAX {
+            return false;
+        }
+        let leasing = async {
+            loop {
+                match reader.lease(at) {
+                    Some(leased) => return leased,
+                    None => sleep(PAUSE).await,
+                }
+            }
+        };
+        let Ok(Ok(leases)) = timeout(VERSION_RETENTION, leasing).await else {
+            return false;
+        };
+        tokio::spawn(async move {
+            sleep(VERSION_RETENTION).await;
+            drop((leases, permit));
+        });
+        true
     }
 
     /// The results in the journal. Only members get them, and none of a replica that has diverged.

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use plimsoll_core::capture::CaptureRequest;
 use plimsoll_core::groups::steering::late_rules;
 use plimsoll_core::record::Submitted;
 use plimsoll_core::thunk::build::Active;
@@ -28,6 +29,7 @@ use crate::runtime::mail::inbox::Event;
 use crate::runtime::remote::allowed::{
     ADMINISTRATION, check, check_confined, check_found, check_restore, check_transaction, confined, may_read,
 };
+use crate::runtime::remote::captures;
 use crate::runtime::remote::codec::{complete_call, decode_request, encode_response};
 use crate::runtime::remote::status::{NodeStatus, StatusQuery, StatusSource};
 use crate::runtime::remote::wire::{Answered, ArgumentForm, CallOrigin, CallRequest, Purpose, RelayedClient};
@@ -94,6 +96,8 @@ struct Session {
     served: Arc<Served>,
     protocol: Protocol,
     caller: Caller,
+    /// The name that its records get: that of the client, also of one for which a member relays.
+    name: Option<role::ClientName>,
     client: Arc<Client>,
     calls: Calls,
     /// The keys of the client's live queries, and what ends the last question for them.
@@ -156,6 +160,7 @@ impl Session {
         Arc::new(Self {
             served,
             protocol,
+            name: caller.client().map(|client| client.name.clone()),
             caller,
             client,
             calls,
@@ -172,6 +177,7 @@ impl Session {
             served: Arc::clone(&self.served),
             protocol: self.protocol,
             caller: self.caller.clone(),
+            name: self.name.clone(),
             client: Arc::clone(&self.client),
             calls,
             interest: Mutex::default(),
@@ -207,11 +213,11 @@ impl Session {
     #[inline]
     fn take_request(self: &Arc<Self>, arrival: &Arrival, mut request: Request, duty: Duty) -> Option<Later> {
         if let Request::Call(call) = &mut request
-            && let CallOrigin::Relayed { client } = &mut call.origin
+            && !matches!(call.origin, CallOrigin::Direct)
             && self.is_of_member()
         {
             // The member has checked the role of its own caller.
-            let Some(session) = self.relayed(client.take().map(|client| *client)) else {
+            let Some(session) = self.relayed(std::mem::replace(&mut call.origin, CallOrigin::Direct)) else {
                 self.respond(duty, Response::Stopped);
                 return None;
             };
@@ -229,7 +235,12 @@ impl Session {
     }
 
     /// The session for a call that the member of this one relays. Its clients share its allowance.
-    fn relayed(&self, client: Option<RelayedClient>) -> Option<Arc<Self>> {
+    fn relayed(&self, origin: CallOrigin) -> Option<Arc<Self>> {
+        let (client, name) = match origin {
+            CallOrigin::Relayed { client } => (client.map(|client| *client), None),
+            CallOrigin::RelayedFor(name) => (None, Some(*name)),
+            CallOrigin::Direct => (None, None),
+        };
         let caller = match client {
             Some(RelayedClient { name, keys, thunks }) => Caller::Writer(role::Client {
                 name: name.parse().ok()?,
@@ -237,12 +248,16 @@ impl Session {
             }),
             None => self.caller.clone(),
         };
-        Some(Self::new(
+        let mut session = Self::new(
             Arc::clone(&self.served),
             Arc::clone(&self.client),
             self.protocol,
             (caller, true),
-        ))
+        );
+        if name.is_some() {
+            Arc::get_mut(&mut session).expect("it is new").name = name;
+        }
+        Some(session)
     }
 
     #[inline]
@@ -427,7 +442,8 @@ impl Session {
     /// Makes a transaction, if it is valid and lies in the caller's scope.
     fn admit(&self, registry: &Registry, (id, call): Sent) -> Result<Transaction, Refusal> {
         let node = self.served.neighbours.own();
-        let transaction = admit(registry, id, call).map_err(|reason| Refusal::NotAdmitted { node, reason })?;
+        let mut transaction = admit(registry, id, call).map_err(|reason| Refusal::NotAdmitted { node, reason })?;
+        transaction.header.caller.clone_from(&self.name);
         check_transaction(&self.caller, &transaction).map(|()| transaction)
     }
 
@@ -594,6 +610,10 @@ impl Session {
                 .await
                 .map_or(Response::Stopped, Response::Acquaintances)
                 .into(),
+            Request::Lease(at) => match Arc::clone(&self.client.leases).try_acquire_owned() {
+                Ok(permit) => Response::Leased(Box::pin(served.lease(at, permit)).await).into(),
+                Err(_) => Response::Leased(false).into(),
+            },
             Request::Layout => Response::Layout(served.layout.get().cloned()).into(),
             Request::LateRules => Response::LateRules(late_rules(&served.code.current())).into(),
             Request::Place(rules) => {
@@ -605,6 +625,16 @@ impl Session {
                 let (role, name) = (caller.role(), caller.name());
                 tracing::info!(target: ADMINISTRATION, %role, name, ?groups, "resuming groups");
                 answered(calls.send(Call::Resume(groups))).await
+            }
+            Request::Capture(request) => {
+                // A plan asks for thousands of captures, so only the question that leads to them is
+                // logged.
+                if let CaptureRequest::Find(_) | CaptureRequest::Latest(_) | CaptureRequest::Panics = *request {
+                    let (role, name) = (caller.role(), caller.name());
+                    tracing::info!(target: ADMINISTRATION, %role, name, ?request, "showing captures");
+                }
+                let response = captures::answer(calls, &served.replica.panics, *request).await;
+                Response::Captured(Box::new(response)).into()
             }
             Request::Scrub => {
                 let (role, name) = (caller.role(), caller.name());

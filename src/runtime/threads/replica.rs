@@ -87,6 +87,7 @@ where
     let serving = parts.inbox.serving.clone();
     if let Some(folder) = &parts.folder {
         serving.begin(folder.clone());
+        parts.inbox.panics.keep_in(folder);
     }
     let ending = EndsThreads({
         let (work, questions) = (work.clone(), questions.clone());
@@ -105,6 +106,8 @@ where
         folder: parts.folder,
         engine: inputs_in.clone(),
         reader: questions.clone(),
+        pool: Arc::clone(&parts.inbox.pool),
+        panics: Arc::clone(&parts.inbox.panics),
     };
     let name = |part: &str| thread_of(id, part);
     let (flushes, to_flush) = mpsc::channel();
@@ -128,14 +131,17 @@ where
         calls,
         gate,
         reader,
+        lessor,
         clock,
         pool: trials,
+        panics: _,
         serving: _,
     } = parts.inbox;
     // Setting it cannot fail: an inbox has only one replica.
     if let Some(local) = LocalReader::of_all_keys(&worker) {
         let _ = reader.set(local);
     }
+    let _ = lessor.set(LocalReader::beside(&worker));
     let (first_reader, read_outlets) = (Reader::beside(&worker), outlets.clone());
     let read_thread = name("reader").spawn(move || {
         loud(&read_outlets.engine, "a reader's thread", || {

@@ -13,7 +13,7 @@ use std::{io, thread};
 pub(crate) const EVALUATION_STACK_BYTES: usize = 64 << 20;
 
 /// A thread with such a stack.
-pub(super) fn evaluating(thread: thread::Builder) -> thread::Builder {
+pub(crate) fn evaluating(thread: thread::Builder) -> thread::Builder {
     thread.stack_size(EVALUATION_STACK_BYTES)
 }
 

@@ -9,6 +9,8 @@ use std::sync::mpsc::{Receiver, Sender};
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::runtime::mail::calls::Caller;
+use crate::runtime::mail::panics::KeptPanics;
+use crate::runtime::mail::pool::SharedPool;
 use crate::runtime::time::{Threads, processor_time};
 use plimsoll_core::id::NodeId;
 use plimsoll_engine::engine::{Done, Dump, Input, Question, Reader, Work, Worker};
@@ -34,6 +36,8 @@ pub(crate) struct Outlets {
     pub(crate) folder: Option<PathBuf>,
     pub(crate) engine: UnboundedSender<Input<Caller>>,
     pub(crate) reader: Sender<Asked>,
+    pub(super) pool: Arc<SharedPool>,
+    pub(super) panics: Arc<KeptPanics>,
     pub(super) cold: AskCold,
 }
 
@@ -96,6 +100,8 @@ impl Outlets {
                 Done::Ask(question) => drop(self.reader.send(Some(question))),
                 Done::Cold(question) => (self.cold)(question, self.clone()),
                 Done::Dump(dump) => self.keep(&dump),
+                Done::Try(question) => self.pool.ask(question),
+                Done::Panicked(panic) => self.panics.add(self.node, *panic),
             }
         }
     }

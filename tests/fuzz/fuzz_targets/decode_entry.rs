@@ -40,6 +40,7 @@ fn in_encoding(encoding: Encoding) -> [LogEntry; 2] {
         placement: placement.into(),
         seed: (encoding == Encoding::Tagged).then(|| Box::new(plimsoll_core::record::Seed([7; 16]))),
         repetitions: if encoding == Encoding::Tagged { 7 } else { 0 },
+        caller: "ann".parse().ok().filter(|_| encoding == Encoding::Tagged),
         encoding,
     };
     let records = vec![Record { hlc, transaction }.into()];

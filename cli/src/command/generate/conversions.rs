@@ -2,10 +2,11 @@
 //!
 //! A node shows a stored UUID as bytes, and a float that is not finite as text in stored data and as
 //! `null` in an output. Those formats are released, so the generated client converts them by a table
-//! of *forms*, which is a literal of both languages. A form is one of these:
+//! of *forms*, which is a literal of both languages. Dates and decimals arrive as text, of which
+//! Python makes its own types. A form is one of these:
 //!
 //! ```text
-//! "uuid", "float"     such a value
+//! "uuid", "float"     such a value, and likewise "date", "time", "datetime" and "decimal"
 //! "float?"            a float or null
 //! "Post"              the form of that definition
 //! [form]              each element of a list, or each value of a map
@@ -13,6 +14,7 @@
 //! ```
 
 use super::names::{self, quoted};
+use plimsoll_core::codec::notation::Notation;
 use plimsoll_core::thunk::interface::Interface;
 use plimsoll_core::thunk::schema::types::Type;
 
@@ -74,7 +76,7 @@ fn entries(all: impl Iterator<Item = (String, Option<String>)>) -> Vec<(String, 
 
 struct Forms<'a> {
     interface: &'a Interface,
-    /// For each definition, whether it holds a UUID or a float.
+    /// For each definition, whether it holds a value that is converted.
     is_converted: Vec<bool>,
 }
 
@@ -99,6 +101,10 @@ impl<'a> Forms<'a> {
     fn form(&self, of: &Type) -> Option<String> {
         match of {
             Type::Uuid => Some(quoted("uuid")),
+            Type::Notated(Notation::Date) => Some(quoted("date")),
+            Type::Notated(Notation::Time) => Some(quoted("time")),
+            Type::Notated(Notation::DateTime | Notation::OffsetDateTime) => Some(quoted("datetime")),
+            Type::Notated(Notation::Decimal) => Some(quoted("decimal")),
             Type::Float => Some(quoted("float")),
             Type::Nullable(part) if **part == Type::Float => Some(quoted("float?")),
             Type::Nullable(part) => self.form(part),

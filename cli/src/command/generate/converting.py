@@ -7,14 +7,42 @@ else:
     import contextlib
     import dataclasses
     import inspect
+    import re
     import uuid
 
+    class _Precise:
+        """Python has only microseconds, so this sends a finer time back as it has arrived."""
+
+        text = None
+
+        def isoformat(self, *rest, **named):
+            return self.text if self.text and not rest and not named else super().isoformat(*rest, **named)
+
+    class _PreciseTime(_Precise, _datetime.time):
+        pass
+
+    class _PreciseDatetime(_Precise, _datetime.datetime):
+        pass
+
+    def _moment(form, text):
+        # Before Python 3.11, `fromisoformat` takes no `Z`, and only three or six digits.
+        plain = re.sub(r"\.(\d+)", lambda part: "." + part[1].ljust(6, "0")[:6], text).replace("Z", "+00:00")
+        if not re.search(r"\.\d{7}", text):
+            return getattr(_datetime, form).fromisoformat(plain)
+        moment = (_PreciseTime if form == "time" else _PreciseDatetime).fromisoformat(plain)
+        moment.text = text
+        return moment
+
     def _converted(form, value):
-        """Converts the UUIDs and floats of a value. Whatever does not have this form stays."""
+        """Converts UUIDs, numbers and times. Whatever does not have this form stays."""
         if form is None or value is None:
             return float("nan") if form == "float" else value
         if form in ("float", "float?"):
             return float(value) if value in ("NaN", "inf", "-inf") else value
+        if form in ("date", "time", "datetime", "decimal"):
+            with contextlib.suppress(ArithmeticError, TypeError, ValueError):
+                return _decimal.Decimal(str(value)) if form == "decimal" else _moment(form, value)
+            return value
         if form == "uuid":
             if not isinstance(value, str) and not (isinstance(value, dict) and "hex" in value):
                 return value

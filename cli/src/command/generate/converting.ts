@@ -1,11 +1,14 @@
 
-/** Converts the UUIDs and floats of a value in place. Whatever does not have this form stays. */
+/** Converts the UUIDs and numbers of a value in place. Whatever does not have this form stays. */
 function _converted(form: any, value: any): any {
   if (form === undefined || value === undefined || value instanceof Uint8Array) return value;
   if (value === null) return form === "float" ? NaN : null;
   if (form === "float" || form === "float?") {
     return value === "NaN" ? NaN : value === "inf" ? Infinity : value === "-inf" ? -Infinity : value;
   }
+  if (form === "date" || form === "time" || form === "datetime") return value;
+  // A program may have told serde to write its decimals as floats.
+  if (form === "decimal") return typeof value === "object" ? value : String(value);
   if (form === "uuid") {
     if (typeof value !== "string" && typeof value.hex !== "string") return value;
     const bytes = plimsoll.toBytes(value);

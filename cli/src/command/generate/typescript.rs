@@ -2,6 +2,7 @@
 
 use super::conversions::Conversions;
 use super::names::{self, Callable, is_identifier, quoted, union};
+use plimsoll_core::codec::notation::Notation;
 use plimsoll_core::thunk::interface::{FeedTypes, Interface, TableTypes};
 use plimsoll_core::thunk::schema::types::{Definition, Field, Type};
 
@@ -109,6 +110,15 @@ impl Writer<'_> {
             Type::Integer { bits: 64, .. } | Type::Time => "Int64".to_owned(),
             Type::Integer { .. } => "Int64 | string".to_owned(),
             Type::Text | Type::Char | Type::TimeText | Type::Uuid => "string".to_owned(),
+            Type::Notated(Notation::Date) => "plimsoll.IsoDate".to_owned(),
+            Type::Notated(Notation::Time) => "plimsoll.IsoTime".to_owned(),
+            Type::Notated(Notation::DateTime) => "plimsoll.IsoDateTime".to_owned(),
+            Type::Notated(Notation::OffsetDateTime) if self.is_sent => {
+                "plimsoll.IsoInstant | globalThis.Date".to_owned()
+            }
+            Type::Notated(Notation::OffsetDateTime) => "plimsoll.IsoInstant".to_owned(),
+            Type::Notated(Notation::Decimal) if self.is_sent => "plimsoll.Decimal | Int64".to_owned(),
+            Type::Notated(Notation::Decimal) => "plimsoll.Decimal".to_owned(),
             Type::Bytes if self.is_sent => "plimsoll.Data".to_owned(),
             Type::Bytes => "plimsoll.Bytes".to_owned(),
             Type::Raw => "Uint8Array".to_owned(),

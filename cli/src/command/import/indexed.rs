@@ -3,12 +3,14 @@
 //!
 //! An export lists rows and entries apart, so they agree only if nothing else is among them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use plimsoll::Plimsoll;
 use plimsoll::key::{Key, Value};
 use plimsoll::query::{Query, ReadMode};
 use plimsoll::runtime::ReadError;
+use plimsoll::table::catalog::TableState;
+use plimsoll_core::table::checking::Expected;
 use plimsoll_core::table::{name_in, range_of};
 
 use crate::ask::contents::registered_tables;
@@ -32,7 +34,12 @@ impl IndexedTables {
         // an indexed table.
         let tables = registered_tables(database).await?;
         let mut owners = BTreeMap::<String, Owner>::new();
-        for (table, state) in tables.into_iter().filter(|(_, state)| !state.indexes.is_empty()) {
+        let mut parents = BTreeSet::new();
+        for (_, state) in &tables {
+            parents.extend(Expected::of(state).parents().map(str::to_owned));
+        }
+        let is_indexed = |(table, state): &(String, TableState)| !state.indexes.is_empty() || parents.contains(table);
+        for (table, state) in tables.into_iter().filter(is_indexed) {
             let has_rows = !database.scan(range_of(&table), 1).await?.is_empty();
             for name in state.indexes.into_iter().map(|index| index.name).chain([table.clone()]) {
                 // Several tables may share an index.
@@ -138,7 +145,10 @@ impl Tally {
             }
             let rows = self.count(&table);
             let is_even = state.indexes.iter().all(|index| self.count(&index.name) == rows);
-            if is_even && (rows == 0 || !may_be_partial) {
+            // Counting shows neither a wrong sum nor a missing parent.
+            let expected = Expected::of(&state);
+            let is_countable = expected.totals().is_empty() && expected.parents().next().is_none();
+            if is_even && (rows == 0 || is_countable && !may_be_partial) {
                 continue;
             }
             let check = database.check_indexes(&table).await;

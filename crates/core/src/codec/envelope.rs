@@ -45,11 +45,21 @@ impl Kind {
         self as u8
     }
 
-    /// The version of the kind's format that this build writes, and the only one that it reads.
+    /// The version of the kind's format that this build writes as a rule, and the oldest that it
+    /// reads.
     pub const fn version(self) -> u8 {
         match self {
             Self::Frame => 2,
             Self::LogEntry | Self::SnapshotChunk | Self::Backup => 1,
+        }
+    }
+
+    /// The latest version that it reads. Version 2 of a backup's object has the same encoding as
+    /// version 1, but holds a catalog that 0.5.0 would misunderstand.
+    pub const fn latest_version(self) -> u8 {
+        match self {
+            Self::Backup => 2,
+            _ => self.version(),
         }
     }
 
@@ -99,8 +109,8 @@ impl Header {
         // Each kind has its own versions. Another version may change all behind these two bytes.
         match *bytes {
             [_, found, ..] if found != kind.byte() => return Err(DecodeError::WrongKind { found, expected: kind }),
-            [found, ..] if found != kind.version() => {
-                let known = kind.version();
+            [found, ..] if !(kind.version()..=kind.latest_version()).contains(&found) => {
+                let known = kind.latest_version();
                 return Err(DecodeError::UnknownVersion { found, known });
             }
             _ => {}
@@ -145,6 +155,17 @@ impl Header {
 /// The envelope would be larger than [`Kind::bytes_max`], or the value cannot be encoded. `out` is
 /// then unchanged.
 pub fn encode<T: Encode + ?Sized>(kind: Kind, value: &T, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+    encode_in_version(kind, kind.version(), value, out)
+}
+
+/// The same in another version of the kind.
+#[inline]
+pub fn encode_in_version<T: Encode + ?Sized>(
+    kind: Kind,
+    version: u8,
+    value: &T,
+    out: &mut Vec<u8>,
+) -> Result<(), EncodeError> {
     let start = out.len();
     out.extend_from_slice(&[0; HEADER_BYTES]);
     let len_max = start + kind.bytes_max();
@@ -156,7 +177,7 @@ pub fn encode<T: Encode + ?Sized>(kind: Kind, value: &T, out: &mut Vec<u8>) -> R
     }
     let (header, payload) = out[start..].split_at_mut(HEADER_BYTES);
     let length = u32::try_from(payload.len()).expect("the bound of every kind is checked to fit below");
-    header[0] = kind.version();
+    header[0] = version;
     header[1] = kind.byte();
     header[2..CHECKSUM_START].copy_from_slice(&length.to_le_bytes());
     let checksum = checksum(&header[..CHECKSUM_START], payload);

@@ -12,9 +12,10 @@
 mod envelope;
 mod error;
 pub mod fields;
+pub mod notation;
 pub mod value;
 
-pub use envelope::{HEADER_BYTES, Header, Kind, decode, encode};
+pub use envelope::{HEADER_BYTES, Header, Kind, decode, encode, encode_in_version};
 pub use error::{DecodeError, EncodeError};
 #[cfg(test)]
 pub(crate) use value::annex::expiring;
@@ -40,6 +41,7 @@ pub(crate) use value::row::{decode_exactly, decode_row, draft_row, empty_row, en
 pub(crate) use value::sample::Numbers;
 pub(crate) use value::sample::Outline;
 pub use value::sample::outline_of;
+pub(crate) use value::scalar::{Fields, Scalar};
 pub use value::shortcuts::{takes_shortcuts, without_shortcuts};
 pub use value::{call, decode_strictly, decode_value, encode_trusted, encode_value, encode_value_within};
 

@@ -30,6 +30,7 @@ pub(super) mod raw;
 mod read;
 pub(super) mod row;
 pub(super) mod sample;
+pub(super) mod scalar;
 pub(crate) mod shape;
 pub(super) mod shortcuts;
 mod spelled;

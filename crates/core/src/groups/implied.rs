@@ -65,15 +65,26 @@ fn rule_of_rows(table: &Definition) -> Option<Rule> {
     Some(Rule::leading(range_of(table.name()), described, name))
 }
 
-/// The rules that keep index entries with their rows, which are hashed by these components.
+/// The rules that keep index entries and totals with their rows, which are hashed by these
+/// components.
 fn rules_of_indexes(table: &Definition, by: &Leading) -> impl Iterator<Item = Rule> {
-    table.indexes_with_row_keys().filter_map(|(index, before)| {
-        let range = range_of(index);
-        Some(Rule {
-            target: Target::Local(by.within(&range), before.widths()?),
-            range,
+    let totals = table
+        .totals_by_partition()
+        .map(|(total, before)| (total, KeyType(before.0)));
+    table
+        .indexes_with_row_keys()
+        .chain(totals)
+        .filter_map(|(index, before)| {
+            let range = range_of(index);
+            if before.0.is_empty() {
+                let target = Target::Leading(by.within(&range));
+                return Some(Rule { range, target });
+            }
+            Some(Rule {
+                target: Target::Local(by.within(&range), before.widths()?),
+                range,
+            })
         })
-    })
 }
 
 /// Why a rule for the table or index of this name looks mistaken to a program, if it does.

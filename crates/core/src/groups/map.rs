@@ -15,7 +15,7 @@ use crate::codec;
 use crate::feed::keys::is_of_markers;
 use crate::groups::keys;
 use crate::id::GroupId;
-use crate::key::{Key, KeyRange, SYSTEM_PREFIX, Value};
+use crate::key::{Key, KeyRange, SYSTEM_PREFIX, Value, history};
 use crate::limits::{GROUPS_MAX, MEMBERS_MAX};
 use crate::query::Query;
 use crate::table::{name_in, range_of};
@@ -161,6 +161,13 @@ impl GroupMap {
     }
 
     fn locate_row(&self, key: &Key) -> Location {
+        if let Some(row) = history::row_in(key).map(Key::new) {
+            // An entry lies with its row, so that writing it adds no participant (P-10).
+            return Location {
+                is_shared: false,
+                ..self.from(&row)[0].locate(&row)
+            };
+        }
         let Some(shard) = job::placed_by(key) else {
             return self.from(key)[0].locate(key);
         };
@@ -228,6 +235,10 @@ impl GroupMap {
 
     /// The groups that may own a key that a scan of `range` finds.
     pub fn owners(&self, range: &KeyRange) -> GroupSet {
+        if history::begins_among_entries(range) {
+            let of_row = |_| GroupSet::default().with(self.owner(range.start()));
+            return history::sole_row(range).map_or(self.all, of_row);
+        }
         let range = range.of_users();
         self.within(&range)
             .map(|span| span.owners_of(&range))
@@ -315,6 +326,8 @@ impl GroupMap {
     pub fn scanned_by(&self, range: &KeyRange) -> GroupSet {
         match is_of_markers(range) {
             true => GroupSet::default().with(self.owner(range.start())),
+            // Whatever rule covers the entries of histories, they lie with their rows.
+            false if history::overlaps(range) && !history::begins_among_entries(range) => self.all,
             false => self.owners(range),
         }
     }

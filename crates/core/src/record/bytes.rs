@@ -40,6 +40,7 @@ const MORE: u8 = 1 << 7;
 const TRUST: u8 = 1;
 const SEED: u8 = 1 << 1;
 const REPETITIONS: u8 = 1 << 2;
+const CALLER: u8 = 1 << 3;
 
 /// The first byte of a call.
 const BARE: u8 = 0;
@@ -63,6 +64,7 @@ impl Encode for Transaction {
             placement,
             seed,
             repetitions,
+            caller,
             encoding,
         } = &self.header;
         if *encoding == Encoding::Legacy {
@@ -71,7 +73,8 @@ impl Encode for Transaction {
         let Footprint { reads, ranges, writes } = &self.footprint;
         let more = flag_if(TRUST, !matches!(trust, Trust::All))
             | flag_if(SEED, seed.is_some())
-            | flag_if(REPETITIONS, *repetitions > 0);
+            | flag_if(REPETITIONS, *repetitions > 0)
+            | flag_if(CALLER, caller.is_some());
         let flags = flag_if(READS, !reads.is_empty())
             | flag_if(RANGES, !ranges.is_empty())
             | flag_if(WRITES, !writes.is_empty())
@@ -118,6 +121,9 @@ impl Encode for Transaction {
         if more & REPETITIONS != 0 {
             repetitions.encode(encoder)?;
         }
+        if let Some(caller) = caller {
+            caller.encode(encoder)?;
+        }
         Ok(())
     }
 }
@@ -161,7 +167,7 @@ impl<Context> Decode<Context> for Transaction {
         if flags & MORE != 0 {
             let more = u8::decode(decoder)?;
             // A part that is not understood could change the outcome, so it cannot be skipped.
-            if more & !(TRUST | SEED | REPETITIONS) != 0 {
+            if more & !(TRUST | SEED | REPETITIONS | CALLER) != 0 {
                 return Err(DecodeError::Other("a record has a part of a later release"));
             }
             if more & TRUST != 0 {
@@ -172,6 +178,9 @@ impl<Context> Decode<Context> for Transaction {
             }
             if more & REPETITIONS != 0 {
                 header.repetitions = Decode::decode(decoder)?;
+            }
+            if more & CALLER != 0 {
+                header.caller = Some(Decode::decode(decoder)?);
             }
         }
         Ok(Self {
@@ -268,6 +277,12 @@ mod tests {
         transaction
     }
 
+    fn of_client() -> Transaction {
+        let mut transaction = usual(Encoding::Tagged);
+        transaction.header.caller = "ann".parse().ok();
+        transaction
+    }
+
     /// These bytes are logged, so they are part of the format.
     #[test]
     fn records_keep_their_bytes() {
@@ -285,6 +300,10 @@ mod tests {
                 on_probation(),
                 b"\x01\xff\xbc\x01\x03pay\x07\x02xy\x01\x01k\x04\x01\x02\x03\x04\x05\x06\x09\0\0\0\
                   \x060123456789abcdef\x07",
+            ),
+            (
+                of_client(),
+                b"\x01\xff\xbc\x01\x03pay\x07\x02xy\x01\x01k\x04\x01\x02\x03\x04\x05\x06\x09\0\0\0\x08\x03ann",
             ),
             (
                 placed(Encoding::Tagged),

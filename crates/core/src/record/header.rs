@@ -5,6 +5,7 @@ use super::seed::Seed;
 use super::submitted::{Form, Submitted};
 use super::trust::Trust;
 use crate::id::TransactionId;
+use crate::role::ClientName;
 use crate::rules::Rules;
 use crate::thunk::build::Build;
 use crate::thunk::restore::is_data;
@@ -30,6 +31,9 @@ pub struct Header {
     pub seed: Option<Box<Seed>>,
     /// How many more times each replica runs its thunk, to find out whether that is deterministic.
     pub repetitions: u8,
+    /// The name in the certificate or token with which the call came. Jobs, the program's own calls
+    /// and records below level 7 have none.
+    pub caller: Option<ClientName>,
     pub encoding: Encoding,
 }
 
@@ -104,6 +108,12 @@ impl Transaction {
             footprint: self.footprint.clone(),
             header,
         }
+    }
+
+    /// The id that the caller and the thunk know, which is that of the first attempt.
+    #[inline]
+    pub fn first_id(&self) -> TransactionId {
+        self.call.retry().map_or(self.id, |retry| retry.id)
     }
 
     /// What is kept with its outcome, to recognise a repetition in any build.

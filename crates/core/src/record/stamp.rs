@@ -6,9 +6,12 @@
 use super::header::Encoding;
 use super::submitted::Submitted;
 use crate::codec::{decode_value, encode_value};
+use crate::key::{Key, history};
 use crate::rules::Rules;
 use crate::thunk::job::failures;
-use crate::thunk::{Delete, DeleteRange, DeleteRanges, Level, Operation, Operations, Refuse, Thunk, protected};
+use crate::thunk::{
+    Collect, Delete, DeleteRange, DeleteRanges, Level, Operation, Operations, Refuse, Thunk, protected,
+};
 use crate::transaction::{ThunkId, Transaction};
 
 /// Prepares a transaction for the log of a cluster at `level`.
@@ -19,6 +22,10 @@ use crate::transaction::{ThunkId, Transaction};
 pub fn stamp(transaction: &mut Transaction, level: Level) {
     let rules = Rules::at(level);
     transaction.header.encoding = Encoding::at(level);
+    if transaction.header.encoding == Encoding::Legacy {
+        // That encoding has no room for it, and this node must hold the same record as its peers.
+        transaction.header.caller = None;
+    }
     if transaction.call.terms().is_some() || transaction.call.is_switch() {
         transaction.header.rules = rules;
         return;
@@ -27,8 +34,12 @@ pub fn stamp(transaction: &mut Transaction, level: Level) {
         transaction.header.rules = rules;
     }
 
+    // The entries of a history are protected, and expire like rows.
+    let collects = |key: &Key| {
+        rules >= Rules::Level7 && transaction.call.thunk.name == Collect::NAME && history::row_in(key).is_some()
+    };
     let mut writes = transaction.footprint.writes.iter();
-    if let Some(key) = writes.find(|key| protected::is_protected(key))
+    if let Some(key) = writes.find(|key| protected::is_protected(key) && !collects(key))
         && !only_deletes_failures(transaction)
     {
         let reason = protected::protection(&transaction.call.thunk, key);

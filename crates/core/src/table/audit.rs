@@ -6,6 +6,7 @@ use serde::de::DeserializeOwned;
 use super::changing::Changed;
 use super::choice::{CONVERTED_ALREADY, EARLIER_TYPES_MAX, Earlier, ReadAs, RowTypes};
 use super::entries::IndexEntries;
+use super::input::ParsesRows;
 use super::rewriting::{AnyTable, with_exclusions_of};
 use super::{Indexing, RowError, Table, TableKey};
 use crate::codec::{self, Annexed, DecodeError, Difference, Unknown, has_same_parts, is_same_row};
@@ -62,7 +63,7 @@ impl Problem {
 }
 
 /// The rows of a table, without their types.
-pub(super) trait Rows: Send + Sync {
+pub(super) trait Rows: ParsesRows + Send + Sync {
     fn has_rule(&self) -> bool;
     fn type_name(&self) -> &'static str;
     fn erased(&self) -> AnyTable<'_>;

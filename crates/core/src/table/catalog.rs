@@ -2,21 +2,26 @@
 //! [`TABLES`], which programs may read and watch.
 
 use std::cell::RefCell;
+use std::ops::Deref;
 use std::rc::Rc;
 
 use serde::{Deserialize, Serialize};
 
 use super::entries::Index;
+use super::index_rules::{IndexRules, TotalRule};
 use super::{Table, range_of};
-use crate::codec::{self, decode_value, is_same_name};
+use crate::codec::{self, Annexed, decode_value, is_same_name};
 use crate::key::{INDEXES_PREFIX, Key, KeyRange, Value};
 use crate::thunk::Evaluation;
 use crate::thunk::job::JobId;
+use crate::transaction::Abort;
 
 /// The registered tables by their names.
 pub const TABLES: Table<String, TableState> = Table::new("~plimsoll.tables");
 
-/// A copy of the indexes of each table that has any. Every write reads it, so it is kept short.
+/// A copy of the indexes of each table that has any, or to which another one refers. Every write
+/// reads it, so it is kept short. Clients of 0.5.0 refuse an [`IndexState`] with more fields, so
+/// the rules of the indexes are stored as the row's link, which those pass over.
 pub const INDEXES: Table<String, Vec<IndexState>> = Table::new("~plimsoll.indexes");
 
 /// A registered table.
@@ -77,6 +82,64 @@ pub struct MigrationState {
     pub(super) next: Option<Key>,
 }
 
+/// A row of [`INDEXES`]: what the writes of a table must maintain.
+#[derive(Debug, Default)]
+pub(crate) struct Maintained {
+    indexes: Vec<IndexState>,
+    rules: IndexRules,
+    has_rules: bool,
+    /// Whether each index has a rule of fields, or is a total.
+    pub(super) needs_no_code: bool,
+}
+
+impl Deref for Maintained {
+    type Target = [IndexState];
+
+    #[inline]
+    fn deref(&self) -> &[IndexState] {
+        &self.indexes
+    }
+}
+
+impl Maintained {
+    fn decode(stored: &Value) -> Option<Self> {
+        let indexes: Vec<IndexState> = decode_value(stored).ok()?;
+        let rules: IndexRules = match Annexed::of(stored.as_bytes()).and_then(|annex| annex.link_bytes().next()) {
+            // Fields of later releases are skipped.
+            Some(link) => codec::decode_row(&Value::new(link), codec::Unknown::Survey).ok()?.0,
+            None => IndexRules::default(),
+        };
+        let is_declared = |index: &IndexState| rules.field_rule(&index.name).is_some() || rules.is_total(&index.name);
+        Some(Self {
+            needs_no_code: indexes.iter().all(is_declared),
+            has_rules: !rules.is_empty(),
+            indexes,
+            rules,
+        })
+    }
+
+    #[inline]
+    pub(crate) fn has_rules(&self) -> bool {
+        self.has_rules
+    }
+
+    #[inline]
+    pub(crate) fn rules(&self) -> &IndexRules {
+        &self.rules
+    }
+
+    pub(super) fn is_ready(&self, index: &str) -> bool {
+        self.indexes.iter().any(|state| state.is_ready && state.name == index)
+    }
+
+    /// The total that has this key, unless its build has yet to add the share of `row`.
+    pub(super) fn total_counting(&self, row: &Key, key: &[u8]) -> Option<&TotalRule> {
+        let total = self.rules.totals.iter().find(|total| total.has_key(key))?;
+        let is_passed = self.rules.summed_before.as_ref().is_some_and(|next| row < next);
+        (is_passed || self.is_ready(&total.name)).then_some(total)
+    }
+}
+
 impl IndexState {
     pub(super) fn is(&self, index: &Index) -> bool {
         is_same_name(self.name.as_bytes(), index.name.as_bytes()) && self.version == index.version
@@ -110,7 +173,7 @@ pub fn keys_of(table: &str) -> [Key; 4] {
 }
 
 /// The indexes that writes must maintain; `None` unless the table is registered with some.
-pub(super) fn indexes_of(evaluation: &Evaluation<'_>, table: &'static str) -> Option<Rc<[IndexState]>> {
+pub(super) fn indexes_of(evaluation: &Evaluation<'_>, table: &'static str) -> Option<Rc<Maintained>> {
     if is_same_name(evaluation.unindexed.get().as_bytes(), table.as_bytes()) {
         return None;
     }
@@ -123,6 +186,37 @@ pub(super) fn indexes_of(evaluation: &Evaluation<'_>, table: &'static str) -> Op
         *known = Some((table, decode_indexes(&stored)?));
     }
     known.as_ref().map(|(_, indexes)| Rc::clone(indexes))
+}
+
+/// Whether this is a row of the catalog without which the rows of a table would not say what
+/// entries they have, or what they owe to totals and references.
+#[doc(hidden)]
+pub fn has_index_rules(key: &Key, value: &Value) -> bool {
+    key.as_bytes().starts_with(INDEXES_PREFIX) && Annexed::of(value.as_bytes()).is_some_and(|row| row.has_links())
+}
+
+/// Like [`indexes_of`], for code that knows the table only from stored data.
+pub(crate) fn stored_indexes(evaluation: &Evaluation<'_>, table: &str) -> Option<Rc<Maintained>> {
+    decode_indexes(&evaluation.catalog(&INDEXES.key(table))?)
+}
+
+/// Writes the list of a table's indexes with their rules.
+pub(super) fn store_indexes(
+    evaluation: &mut Evaluation<'_>,
+    table: &str,
+    indexes: &[IndexState],
+    rules: &IndexRules,
+) -> Result<(), Abort> {
+    let key = INDEXES.key(table);
+    evaluation.unindexed.take();
+    if indexes.is_empty() && rules.is_empty() {
+        return evaluation.delete_in_table(&key);
+    }
+    let list = evaluation.encoded(&key, INDEXES.encode_row(&indexes.to_vec()))?;
+    let link = evaluation.encoded(&key, codec::encode_row(rules, &[], 1))?;
+    let links = (!rules.is_empty()).then_some(link.as_bytes());
+    let annex = Annexed::of(list.as_bytes()).expect("a short row has an annex");
+    evaluation.put_in_table(&key, annex.linked(None, links))
 }
 
 /// The key of a table's list of indexes. It is too long to lie in place, so a thread keeps the last
@@ -145,12 +239,12 @@ fn indexes_key(table: &'static str) -> Key {
 }
 
 /// Every write and lookup needs this row, so a thread remembers the last ones that it has decoded.
-pub(super) fn decode_indexes(stored: &Value) -> Option<Rc<[IndexState]>> {
+pub(crate) fn decode_indexes(stored: &Value) -> Option<Rc<Maintained>> {
     const KEPT: usize = 16;
     thread_local! {
-        static DECODED: RefCell<Vec<(Value, Rc<[IndexState]>)>> = const { RefCell::new(Vec::new()) };
+        static DECODED: RefCell<Vec<(Value, Rc<Maintained>)>> = const { RefCell::new(Vec::new()) };
     }
-    let decode = || decode_value::<Vec<IndexState>>(stored).ok().map(Rc::from);
+    let decode = || Maintained::decode(stored).map(Rc::new);
     if !codec::takes_shortcuts() {
         return decode();
     }

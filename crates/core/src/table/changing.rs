@@ -1,10 +1,11 @@
 //! The steps of a thunk's `put` and `delete` of a row. None of this is compiled for each table.
 
+use super::catalog;
 use super::entries::IndexEntries;
 use super::recent::Rule;
 use super::rewriting::AnyTable;
-use super::writing::{Stored, Writer, is_legacy};
-use crate::codec::{self, AnyRow};
+use super::writing::{Stored, Writer};
+use crate::codec::{self, Annexed, AnyRow};
 use crate::key::{Key, Value};
 use crate::limits::VALUE_BYTES_MAX;
 use crate::thunk::Evaluation;
@@ -30,6 +31,15 @@ pub(super) struct NewValue<'a> {
     pub(super) entries: &'a dyn Fn() -> IndexEntries,
 }
 
+/// Whether a row is written as the release before did. No record of that release has met a row with
+/// an annex or a table with rules in the catalog, so those are always written in the present way.
+#[inline]
+fn is_legacy(evaluation: &Evaluation<'_>, table: &dyn Changed, stored: Option<&Value>) -> bool {
+    evaluation.is_bare()
+        && stored.is_none_or(|stored| Annexed::of(stored.as_bytes()).is_none())
+        && catalog::indexes_of(evaluation, table.name()).is_none_or(|maintained| !maintained.has_rules())
+}
+
 pub(super) fn put(
     table: &dyn Changed,
     evaluation: &mut Evaluation<'_>,
@@ -37,7 +47,7 @@ pub(super) fn put(
     new: &NewValue<'_>,
 ) -> Result<(), Abort> {
     let before = replaced(table, evaluation, &row)?;
-    if is_legacy(evaluation, before.as_ref()) {
+    if is_legacy(evaluation, table, before.as_ref()) {
         write_as_before(table, evaluation, &row, before, (new.entries)())?;
         let plain = evaluation.encoded(&row, codec::encode_value_within(new.value, VALUE_BYTES_MAX))?;
         return evaluation.put_in_table(&row, plain);
@@ -62,7 +72,7 @@ pub(super) fn put(
 
 pub(super) fn delete(table: &dyn Changed, evaluation: &mut Evaluation<'_>, row: Key) -> Result<(), Abort> {
     let before = replaced(table, evaluation, &row)?;
-    if is_legacy(evaluation, before.as_ref()) {
+    if is_legacy(evaluation, table, before.as_ref()) {
         write_as_before(table, evaluation, &row, before, IndexEntries::default())?;
         return evaluation.delete_in_table(&row);
     }

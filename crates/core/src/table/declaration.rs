@@ -346,9 +346,13 @@ impl Definition {
                 .conversions
                 .as_ref()
                 .is_some_and(|before| *before != self.earlier_outlines);
+        let mut converts = false;
         let is_changed = match &mut schema {
             Some(schema) => {
                 let change = self.change_conversions((&state, schema, &mut lineage), is_known)?;
+                let is_converting = state.building.is_some() || !state.problems.is_empty();
+                converts =
+                    change.adds || change.removes && is_converting || schema.types.outline.1 != self.types.outline.1;
                 self.change_types(&state, schema, change, is_known)?
             }
             None => self.differs_from(&state.samples)?,
@@ -366,12 +370,14 @@ impl Definition {
             stale.extend(self.lacks_variants(&lineage).cloned());
             lineage.variants.clone_from(&self.variants);
         }
+        self.add_changed_rules(&lineage.rules, converts, &mut stale)?;
         let lapsed = self.plan_indexes(&mut state, before.as_ref(), &stale);
         if schema.is_some() && codec::is_revised() {
             lineage.lapsed_indexes.extend(lapsed);
         }
         let is_upgraded = before.is_none() && schema.is_some();
         let goes_on = is_known && !is_upgraded && state.building.is_some() && stale.is_empty();
+        lineage.rules = self.plan_rules(&mut state, &lineage.rules, goes_on);
         let has_other_types =
             before.is_some_and(|before| before.types != self.types) || is_exchanged || by.checked == Some(true);
         let is_unfinished = !state.is_described || !state.to_clean.is_empty() || !state.problems.is_empty();

@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::audit::Rows;
 use super::entries::{Index, IndexEntries, Kind};
+use super::index_rules::IndexRules;
 use super::partition::Component;
 use super::row_key::RowKey;
 use super::schema::{Types, Variants};
@@ -40,6 +41,8 @@ pub struct Definition {
     pub(super) migrations: Vec<(&'static str, ForRow)>,
     /// Whether no call waits for the migrations.
     pub(super) is_online: bool,
+    /// For how many seconds its changes are kept; 0 without history.
+    pub(super) history_s: u32,
     pub(super) rows: Arc<dyn Rows>,
     pub(crate) row_type: Probed,
     pub(super) key_type: Vec<u8>,
@@ -49,6 +52,8 @@ pub struct Definition {
     /// Its thunks do not depend on this, because logs name those.
     pub(super) row_key: Option<RowKey>,
     pub(super) variants: Variants,
+    /// Its thunks do not depend on the rules of fields, because logs name those.
+    pub(super) rules: IndexRules,
     /// Whether a function of the program gives the entries, which may be edited unseen.
     pub(super) has_handwritten_rule: bool,
     /// The outline of each earlier type. Its thunks do not depend on them, because logs name those.
@@ -78,7 +83,10 @@ where
             row_type: probed::<V>(),
             sample: codec::sample_with::<V>,
         };
-        Self::of(&typed, Arc::new(table))
+        Self {
+            history_s: table.history_s,
+            ..Self::of(&typed, Arc::new(table))
+        }
     }
 }
 
@@ -144,12 +152,13 @@ impl Definition {
             .map(|(name, list)| (name.to_owned(), KeyEnums::of(list).variants()))
             .filter(|(_, variants)| !variants.is_empty());
         let earlier = || table.types.earlier.iter().flatten();
-        Self {
+        let mut definition = Self {
             name: table.types.table,
             type_names: typed.type_names,
             declared: typed.declared,
             migrations: Vec::new(),
             is_online: false,
+            history_s: 0,
             row_type: typed.row_type,
             key_type: collected(table.types.key_type),
             partition: typed.partition.map(|component| component()),
@@ -161,7 +170,9 @@ impl Definition {
             },
             row_key: typed.row_key.clone(),
             variants: variants.into_map(),
-            has_handwritten_rule: typed.has_handwritten_rule,
+            rules: IndexRules::default(),
+            has_handwritten_rule: typed.has_handwritten_rule
+                || typed.declared.iter().any(|index| index.derived.is_none()),
             earlier_outlines: earlier().map(|older| older.row_type.outline()).collect(),
             is_opaque: outline.is_opaque,
             samples: samples(),
@@ -170,7 +181,9 @@ impl Definition {
                 samples()
             },
             rows,
-        }
+        };
+        definition.rules = definition.own_rules();
+        definition
     }
 }
 
@@ -203,7 +216,7 @@ where
     }
 }
 
-fn collected<T>(append: fn(&mut Vec<T>)) -> Vec<T> {
+pub(super) fn collected<T>(append: fn(&mut Vec<T>)) -> Vec<T> {
     let mut all = Vec::new();
     append(&mut all);
     all
@@ -234,9 +247,16 @@ impl Definition {
         self.name
     }
 
+    /// A stored row as this definition would write it; `None` if it cannot be read.
+    pub(crate) fn in_present_type(&self, row: &Value) -> Option<Value> {
+        Some(self.rows.erased().audit(row, 0).ok()?.rewritten)
+    }
+
     /// The indexes whose keys end with that of the row, each with the type of what comes before.
     pub(crate) fn indexes_with_row_keys(&self) -> impl Iterator<Item = (&str, KeyType<'_>)> {
-        self.types.index_keys.iter().filter_map(|(name, (described, _))| {
+        let indexes = self.types.index_keys.iter();
+        let indexes = indexes.filter(|(name, _)| !self.rules.is_total(name));
+        indexes.filter_map(|(name, (described, _))| {
             let before = described
                 .strip_suffix(&self.key_type[..])
                 .filter(|before| !before.is_empty())?;
@@ -244,9 +264,33 @@ impl Definition {
         })
     }
 
-    /// The indexes that can be scanned.
+    /// The totals and ranks whose keys hold the first component of the row's, each with the type of
+    /// what comes before that.
+    pub(crate) fn totals_by_partition(&self) -> impl Iterator<Item = (&str, KeyType<'static>)> {
+        let is_local = |name: &str| (self.declared.iter()).any(|one| one.name == name && one.begins_with_partition());
+        let totals = self.rules.totals.iter().filter(move |total| is_local(&total.name));
+        totals.flat_map(|total| {
+            let ranks = total.ranks.as_deref().map(|ranks| (ranks, KeyType(total.rank_type())));
+            [(total.name.as_str(), KeyType(&[]))].into_iter().chain(ranks)
+        })
+    }
+
+    /// The indexes through which rows can be scanned.
     pub(crate) fn index_names(&self) -> Vec<&'static str> {
-        self.declared.iter().map(|index| index.name).collect()
+        let indexes = self.declared.iter().filter(|index| index.summed.is_none());
+        indexes.map(|index| index.name).collect()
+    }
+
+    /// The totals and their ranks, which are read like tables, each with the type of its rows.
+    pub(crate) fn total_types(&self) -> impl Iterator<Item = (&'static str, Probed)> {
+        let all = self.declared.iter();
+        all.filter_map(|index| Some((index.name, (index.summed?.row_type)())))
+    }
+
+    /// The name of a total in which both tables keep entries.
+    fn total_shared_with(&self, other: &Self) -> Option<&'static str> {
+        let mut names = self.declared.iter().map(|index| index.name);
+        names.find(|name| self.rules.is_total(name) && other.types.index_keys.contains_key(*name))
     }
 
     /// Whether `other` is nothing but one of this table's indexes.
@@ -299,6 +343,15 @@ impl Definition {
             ),
             &mut bytes,
         );
+        for total in &self.rules.totals {
+            codec::encode_plain(&(&total.name, total.is_decimal), &mut bytes);
+        }
+        for reference in &self.rules.references {
+            codec::encode_plain(&(&reference.index, &reference.parent), &mut bytes);
+        }
+        if self.history_s > 0 {
+            codec::encode_plain(&("history", self.history_s), &mut bytes);
+        }
         self.thunk_of("s", &bytes)
     }
 
@@ -362,6 +415,13 @@ impl Registry {
         names.sort_unstable();
         let why = if table.rows.has_rule() && table.declared.is_empty() {
             "it has indexes; name them with `declaring`"
+        } else if let Some(index) =
+            (table.declared.iter()).find(|index| index.summed.is_some_and(|summed| summed.table != table.name))
+        {
+            &format!(
+                "its total {} names another table; give `Totals::new` this one",
+                index.name
+            )
         } else if names.windows(2).any(|pair| pair[0] == pair[1]) {
             "the table and each of its indexes need a name of their own"
         } else if let Some(name) = self
@@ -369,6 +429,12 @@ impl Registry {
             .find_map(|other| other.clash_with(&table).or(table.clash_with(other)))
         {
             &format!("{name} is the name of both a table and an index; rename the index")
+        } else if let Some(name) = self
+            .tables()
+            .filter(|other| other.name != table.name)
+            .find_map(|other| other.total_shared_with(&table).or(table.total_shared_with(other)))
+        {
+            &format!("two tables keep entries in the total {name}; give each a total of its own")
         } else {
             let pairs = self.tables().flat_map(|other| [(other, &table), (&table, other)]);
             let owned = pairs.filter(|(owner, index)| owner.has_as_index(index));

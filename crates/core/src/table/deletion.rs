@@ -1,8 +1,9 @@
 //! Deletes the rows of a range in batches, by a job that schedules itself.
 //!
-//! The job is built in and uses none of the table's code, because a stored row lists its entries.
-//! So it needs no registration, runs under any build, and removes the entries of rules that the
-//! caller never knew. Tests: `tests/table/lists.rs`, and under faults `sim/tests/boards.rs`.
+//! The job is built in and uses none of the table's code, because a stored row and the catalog say
+//! which entries it has. So it needs no registration, runs under any build, and removes the entries
+//! of rules that the caller never knew. Tests: `tests/table/lists.rs`, and under faults
+//! `sim/tests/boards.rs`.
 
 mod pending;
 
@@ -11,11 +12,12 @@ pub(crate) use pending::{await_pass, release};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::catalog::{self, IndexState, TableState};
+use super::catalog::{self, IndexState, Maintained, TableState};
+use super::index_rules::{IndexRules, without_name};
 use super::schema::{Schema, is_dead_link};
 use super::walk::UNLINKED;
 use super::writing::owner_of;
-use super::{Indexing, NAME_END, Table, TableKey, name_in, range_of};
+use super::{Indexing, NAME_END, Table, TableKey, name_in, range_of, removal};
 use crate::codec::{self, Annexed};
 use crate::key::{Key, KeyRange, Value};
 use crate::limits::{DELETION_BATCH_COST, DELETION_BATCH_ROWS_MAX, EVALUATION_COST_MAX};
@@ -57,6 +59,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
             has_rule: self.has_rule(),
         };
         let source = job.source()?;
+        removal::check_not_total(evaluation, source)?;
         if source != self.name {
             self.lookup(evaluation, job.range.start())?;
             let state = catalog::state_of(evaluation, self.name).unwrap_or_default();
@@ -64,7 +67,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         } else if !job.has_rule && !catalog::is_registered(evaluation, self.name) {
             // This may be an index that was mistaken for its table, which the caller should learn.
             for (row, value) in evaluation.scan(&job.range, 1, Direction::Forward)? {
-                job.entries_of(evaluation, (&row, &value), None)?;
+                job.entries_of(evaluation, (&row, &value), None, &IndexRules::default())?;
             }
         }
         if codec::follows(Rules::Level7) {
@@ -115,6 +118,7 @@ impl DeleteLater {
     fn begin(mut self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
         evaluation.check_open("calls `delete_later`")?;
         let state = catalog::state_of(evaluation, &self.table);
+        let maintained = catalog::stored_indexes(evaluation, &self.table).unwrap_or_default();
         let (until, mut passed) = (INLINE_COST_MAX.min(evaluation.cost() + DELETION_BATCH_COST), 0);
         'inline: loop {
             let is_spent = passed >= DELETION_BATCH_ROWS_MAX || evaluation.cost() >= until;
@@ -125,11 +129,14 @@ impl DeleteLater {
             }
             for (key, value) in &found {
                 // The job reports a row that cannot be deleted, and goes on when that is corrected.
-                let keys = self.keys_for(evaluation, (key, value), state.as_ref());
+                let keys = self.keys_for(evaluation, (key, value), state.as_ref(), maintained.rules());
                 let Some(keys) = keys.ok().filter(|keys| keys.len() <= DELETION_BATCH_ROWS_MAX) else {
                     break 'inline;
                 };
-                keys.iter().try_for_each(|key| evaluation.delete_in_table(key))?;
+                match self.delete(evaluation, &keys, &maintained) {
+                    Err(abort) if abort.is_void() => return Err(evaluation.fail(abort)),
+                    deleted => deleted?,
+                }
                 self.range = self.range.beyond(key, Direction::Forward);
                 passed += 1;
             }
@@ -160,14 +167,22 @@ impl DeleteLater {
                 )));
             }
         }
+        let maintained = catalog::stored_indexes(evaluation, &self.table).unwrap_or_default();
         let (found, mut passed) = (evaluation.portion(&self.range, BATCH)?, 0);
         for (key, stored) in &found {
-            match self.keys_for(evaluation, (key, &stored.value), state.as_ref()) {
+            match self.keys_for(evaluation, (key, &stored.value), state.as_ref(), maintained.rules()) {
                 // The rows before this one are deleted, and the next batch reports the error.
                 Err(_) if passed > 0 => break,
                 // A row with very many entries may need the whole cost limit.
                 Ok(keys) if passed > 0 && keys.len() > DELETION_BATCH_ROWS_MAX => break,
-                keys => keys?.iter().try_for_each(|key| evaluation.delete_in_table(key))?,
+                keys => match self.delete(evaluation, &keys?, &maintained) {
+                    Err(Abort::Declined { .. } | Abort::Void { .. }) if passed > 0 => break,
+                    Err(Abort::Declined { text, .. }) => return Err(self.error(text)),
+                    Err(Abort::Void { index: Some(index), .. }) => {
+                        return Err(self.error(format!("the reference {index} is not built yet")));
+                    }
+                    deleted => deleted?,
+                },
             }
             passed += 1;
             if evaluation.cost() >= DELETION_BATCH_COST {
@@ -194,17 +209,31 @@ impl DeleteLater {
         evaluation.bind(job)
     }
 
-    /// The keys to delete for a row or an entry of the range.
+    /// Deletes what [`keys_for`](Self::keys_for) has found. If the row has children, this fails
+    /// without a write.
+    fn delete(&self, evaluation: &mut Evaluation<'_>, keys: &[Key], maintained: &Maintained) -> Result<(), Abort> {
+        let rules = maintained.rules();
+        if (!rules.totals.is_empty() || !rules.children.is_empty())
+            && let Some(row) = keys.first().filter(|key| name_in(key.as_bytes()) == Some(&self.table))
+            && let Some(value) = evaluation.get(row)?
+        {
+            removal::release(evaluation, maintained, row, &value)?;
+        }
+        keys.iter().try_for_each(|key| evaluation.delete_in_table(key))
+    }
+
+    /// The keys to delete for a row or an entry of the range, that of the row first.
     fn keys_for(
         &self,
         evaluation: &mut Evaluation<'_>,
         found: (&Key, &Value),
         state: Option<&TableState>,
+        rules: &IndexRules,
     ) -> Result<Vec<Key>, Abort> {
         if name_in(found.0.as_bytes()) == Some(&self.table) {
-            self.keys_of(evaluation, found, state)
+            self.keys_of(evaluation, found, state, rules)
         } else {
-            self.keys_behind(evaluation, found, state)
+            self.keys_behind(evaluation, found, state, rules)
         }
     }
 
@@ -239,6 +268,7 @@ impl DeleteLater {
         evaluation: &mut Evaluation<'_>,
         (entry, value): (&Key, &Value),
         state: Option<&TableState>,
+        rules: &IndexRules,
     ) -> Result<Vec<Key>, Abort> {
         let index = name_in(entry.as_bytes()).unwrap_or_default();
         let row = owner_of(value).ok_or_else(|| self.unreadable(index, UNLINKED))?;
@@ -247,7 +277,7 @@ impl DeleteLater {
             return Ok(Vec::new());
         }
         let mut keys = match evaluation.get(&row)? {
-            Some(value) => self.keys_of(evaluation, (&row, &value), state)?,
+            Some(value) => self.keys_of(evaluation, (&row, &value), state, rules)?,
             None => Vec::new(),
         };
         if !keys.contains(entry) {
@@ -262,12 +292,13 @@ impl DeleteLater {
         evaluation: &mut Evaluation<'_>,
         (row, value): (&Key, &Value),
         state: Option<&TableState>,
+        rules: &IndexRules,
     ) -> Result<Vec<Key>, Abort> {
         // After a change of the rule, another row may have taken a unique key that this one lists.
         // Reading every entry to find out would make a long list dearer to delete than to write.
         let is_built = state.is_none_or(|state| state.indexes.iter().all(|index| index.is_ready));
         let mut keys = vec![row.clone()];
-        for entry in self.entries_of(evaluation, (row, value), state)? {
+        for entry in self.entries_of(evaluation, (row, value), state, rules)? {
             let before_row_key = without_name(&entry).strip_suffix(without_name(row));
             if is_built && before_row_key.is_some_and(|fields| !fields.is_empty())
                 || (evaluation.get(&entry)?.as_ref().and_then(owner_of)).is_none_or(|owner| owner == *row)
@@ -278,12 +309,13 @@ impl DeleteLater {
         Ok(keys)
     }
 
-    /// The entries that a row lists, except in dropped indexes.
+    /// The entries that a row has, except in dropped indexes.
     fn entries_of(
         &self,
         evaluation: &Evaluation<'_>,
         (row, value): (&Key, &Value),
         state: Option<&TableState>,
+        rules: &IndexRules,
     ) -> Result<Vec<Key>, Abort> {
         let is_in = |link: &Key, index: &IndexState| {
             let rest = link.as_bytes().strip_prefix(index.name.as_bytes());
@@ -299,7 +331,7 @@ impl DeleteLater {
             Some(annex) if !is_indexed && annex.version().is_none() && annex.links().any(|link| is_live(&link)) => {
                 Err(self.error("it is an index; call `delete_later` on the table of the rows, with the same range"))
             }
-            Some(annex) => Ok(annex.links().filter(is_live).collect()),
+            Some(annex) => Ok(rules.entries_of(row, &annex).into_iter().filter(is_live).collect()),
             None if is_indexed => Err(self.error(format!(
                 "the row {row} does not list its index entries; delete it in a thunk, and this job will go on"
             ))),
@@ -315,9 +347,4 @@ impl DeleteLater {
     fn error(&self, why: impl std::fmt::Display) -> Abort {
         Abort::Malformed(format!("`delete_later` on table {}: {why}", self.table))
     }
-}
-
-/// The encoded components of the key of a row or an entry.
-fn without_name(key: &Key) -> &[u8] {
-    &key.as_bytes()[name_in(key.as_bytes()).map_or(0, |name| name.len() + 1)..]
 }

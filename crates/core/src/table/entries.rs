@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::share::{Amount, Share, is_share};
 use super::{KeyEnums, KeyType, Table, TableKey};
 use crate::codec::{
     Annexed, Dialect, EncodeError, Lent, Reusable, Spares, empty_row, inexactly, is_same_name, takes_shortcuts,
@@ -14,6 +15,7 @@ use crate::codec::{
 };
 use crate::key::{KEPT_BYTES_MAX, Key, Value};
 use crate::thunk::Evaluation;
+use crate::thunk::schema::probe::Probed;
 use crate::time::Hlc;
 use crate::transaction::Abort;
 
@@ -32,6 +34,37 @@ pub struct Index {
     pub(super) key_enums: fn(&mut KeyEnums),
     /// The names of the types of its keys and values.
     pub(super) type_names: fn() -> &'static str,
+    /// `None` if its rule is handwritten.
+    pub(super) derived: Option<Derived>,
+    /// `None` unless it is a total, or the ranks of one.
+    pub(super) summed: Option<Summed>,
+}
+
+/// What `#[derive(Row)]` knows of the rule of an index.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct Derived {
+    /// The fields of the key, if the catalog can declare them. Otherwise it is empty.
+    pub fields: &'static [&'static str],
+    pub is_unique: bool,
+    pub is_sparse: bool,
+    pub expires: bool,
+    /// Gives the name of the table to which the field refers, which may be the row's own.
+    pub parent: Option<fn() -> &'static str>,
+    /// Whether that field is an `Option` of the parent's key.
+    pub is_optional: bool,
+    /// Whether the key of a total begins with the same field as that of the row.
+    pub begins_like_row: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Summed {
+    /// The table in whose row of the catalog its readers look for it.
+    pub(super) table: &'static str,
+    pub(super) is_decimal: bool,
+    pub(super) ranks: Option<&'static str>,
+    pub(super) is_ranks: bool,
+    pub(super) row_type: fn() -> Probed,
 }
 
 impl PartialEq for Index {
@@ -51,6 +84,27 @@ impl Index {
             is_online: true,
             ..self
         }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn derived(self, derived: Derived) -> Self {
+        Self {
+            derived: Some(derived),
+            ..self
+        }
+    }
+
+    /// Whether it is a total whose keys begin with the first component of the row's key.
+    pub(super) fn begins_with_partition(&self) -> bool {
+        self.derived.is_some_and(|derived| derived.begins_like_row)
+    }
+
+    /// Whether a stored row can say all that these indexes have of it, without the table's code.
+    #[inline]
+    pub(super) fn need_no_code(all: &[Self]) -> bool {
+        let has_fields = |index: &Self| index.derived.as_ref().is_some_and(|derived| !derived.fields.is_empty());
+        !all.is_empty() && all.iter().all(|index| has_fields(index) || index.summed.is_some())
     }
 }
 
@@ -103,6 +157,8 @@ pub(super) enum Kind {
     /// An end that lies beyond the range of timestamps. Only a record of the release before writes
     /// it, under a time that has wrapped around.
     Wrapped,
+    /// No entry, but the link by which the row lists its [`Share`] of a total.
+    Share,
 }
 
 /// Another row already has an entry that only one row may have. A transaction that writes such a
@@ -157,8 +213,38 @@ impl IndexEntries {
         }
     }
 
+    /// Adds `amount` to the row's share of the total with this key.
+    pub(super) fn add_share(&mut self, index: &'static str, key: &Key, amount: Amount) {
+        let list = &mut **self.list.get_or_insert_default();
+        let amount_at = |(link, _): &(Range<usize>, Entry)| {
+            let share = Share::of(&list.keys[link.clone()])?;
+            (share.key == key.as_bytes()).then_some(share.amount)
+        };
+        let mut all = list.entries.iter().enumerate();
+        let earlier = all.find_map(|(position, entry)| Some((position, amount_at(entry)?)));
+        let mut sum = Some(amount);
+        if let Some((position, earlier)) = earlier {
+            list.entries.remove(position);
+            sum = earlier.plus(amount);
+        }
+        let Some(amount) = sum else {
+            let fault = Abort::Malformed(format!("the total {key} would overflow"));
+            self.fault.get_or_insert(Box::new(fault));
+            return;
+        };
+        let start = list.keys.len();
+        let key = key.as_bytes();
+        Share { key, amount }.append_to(&mut list.keys);
+        let entry = Entry {
+            index,
+            content: Content::Empty(<()>::describe),
+            kind: Kind::Share,
+        };
+        list.insert(start, entry);
+    }
+
     #[inline(always)]
-    fn wants(&self, index: &'static str) -> bool {
+    pub(super) fn wants(&self, index: &'static str) -> bool {
         !self.is_end_only && self.only.as_ref().is_none_or(|only| only.contains(&index))
     }
 
@@ -258,7 +344,9 @@ impl IndexEntries {
 
     /// Replaces the entries `before` by these, as the release before did: it takes for granted that
     /// the row had exactly those, and that a unique entry with the right value is its own.
-    pub(super) fn write_blindly(self, before: &Self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
+    pub(super) fn write_blindly(mut self, before: &Self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
+        // No table that the catalog has with totals is written in this way.
+        self.retain(|entry| entry.kind != Kind::Share);
         if let Some(fault) = self.fault {
             return Err(*fault);
         }
@@ -271,7 +359,7 @@ impl IndexEntries {
                 return Err(entry.taken(&key));
             }
         }
-        for (key, _) in before.iter().filter(|(key, _)| !self.has(key)) {
+        for (key, _) in before.iter().filter(|(key, _)| !self.has(key) && !is_share(key)) {
             evaluation.delete_in_table(&Key::new(key))?;
         }
         for (key, entry) in self.iter() {

@@ -47,6 +47,7 @@ impl<K, V> Feed<K, V> {
             encode_own_key: table.encode_own_key,
             partition: table.partition,
             version: table.version,
+            history_s: table.history_s,
             older: table.older,
             types: PhantomData,
         };

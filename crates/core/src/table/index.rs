@@ -5,8 +5,9 @@
 use std::fmt;
 use std::marker::PhantomData;
 
-use super::entries::EntriesOf;
+use super::entries::{Derived, EntriesOf};
 pub use super::entries::{Index, IndexEntries, Taken};
+use super::share::Share;
 use super::{Table, TableKey};
 use crate::key::Key;
 
@@ -68,6 +69,7 @@ impl<K: TableKey, V> Table<K, V> {
             key_row_fields: self.key_row_fields,
             encode_own_key: self.encode_own_key,
             version: self.version,
+            history_s: self.history_s,
             older: self.older,
             partition: self.partition,
             types: PhantomData,
@@ -87,6 +89,8 @@ impl<K, V> Table<K, V> {
             key_type: self.key_type,
             key_fields: self.key_fields,
             key_enums: self.key_enums,
+            derived: None,
+            summed: None,
         }
     }
 }
@@ -106,6 +110,18 @@ impl<K, V> Table<K, V> {
             encode_own_key: Some(encode_own_key),
             ..self
         }
+    }
+
+    /// Whether a field of a derived row says when it expires.
+    pub const fn has_expiring_rows(&self) -> bool {
+        let mut rest = self.declared;
+        while let [index, others @ ..] = rest {
+            if matches!(index.derived, Some(Derived { expires: true, .. })) {
+                return true;
+            }
+            rest = others;
+        }
+        false
     }
 
     /// The table of a derived row with these indexes.
@@ -134,9 +150,15 @@ impl<K: TableKey, V> IndexedTable<K, V> {
     /// of the old row: let the keys of such a thunk be [found](crate::thunk::Thunk::FINDS_KEYS).
     pub fn keys(&self, key: K::Borrowed<'_>, value: &V) -> Vec<Key> {
         let entries = self.entries(key, value);
-        let keys = entries.iter().map(|(key, _)| Key::new(key));
-        [self.key(key)].into_iter().chain(keys).collect()
+        with_keys_of(self.key(key), &entries)
     }
+}
+
+fn with_keys_of(row: Key, entries: &IndexEntries) -> Vec<Key> {
+    let keys = entries
+        .iter()
+        .map(|(link, _)| Share::of(link).map_or(link, |share| share.key));
+    [row].into_iter().chain(keys.map(Key::new)).collect()
 }
 
 impl<K: TableKey, V> Indexing<K, V> for () {

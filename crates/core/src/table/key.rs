@@ -118,11 +118,22 @@ pub struct KeyEnums {
 /// A floating-point number is encoded as its bits. The highest bit is set for a positive number,
 /// and all bits are flipped for a negative one. Both zeros have one encoding. All values that are
 /// not a number have one encoding too, which comes last.
+///
+/// The features `chrono`, `jiff` and `rust_decimal` add these:
+///
+/// | type | encoded as |
+/// |---|---|
+/// | `NaiveDate`, `civil::Date` | `i32`: days since 1970-01-01 |
+/// | `NaiveTime`, `civil::Time` | `(u32, u32)`: seconds since midnight, and nanoseconds |
+/// | `NaiveDateTime`, `civil::DateTime` | `(i64, u32)`: seconds since 1970 began, rounded down, and nanoseconds |
+/// | `DateTime<Utc>`, `DateTime<FixedOffset>`, `Timestamp` | the same in UTC, without the offset |
+/// | `Decimal` | `i128`: 0 for zero, and ±((28 + *p*) × 10²⁹ + *d*) for ±0.*d* × 10^*p*, where *d* has 29 digits and does not begin with 0 |
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be the key of a table",
     label = "not a key type",
     note = "use an integer, a float, `bool`, `String`, `Vec<u8>`, `[u8; N]`, `Uuid`, `Option` of a key or a tuple of up to six keys; or write \
-            `#[derive(TableKey)]` on a struct of such keys"
+            `#[derive(TableKey)]` on a struct of such keys",
+    note = "dates, times and decimals are keys with the features `chrono`, `jiff` and `rust_decimal` of plimsoll"
 )]
 pub trait TableKey: Sized + 'static {
     /// The form in which functions take the key when they need not own it: `&str` for a `String`,
@@ -565,7 +576,14 @@ impl TableKey for Key {
 const ZERO: [u8; 2] = [0, 0xff];
 const END: [u8; 2] = [0, 0];
 
-fn encode_string(string: &[u8], out: &mut Vec<u8>) {
+pub(super) fn encode_string(string: &[u8], out: &mut Vec<u8>) {
+    encode_string_start(string, out);
+    out.extend_from_slice(&END);
+}
+
+/// Appends the bytes with which the encodings of this string and all its continuations begin.
+#[inline(always)]
+pub(super) fn encode_string_start(string: &[u8], out: &mut Vec<u8>) {
     let mut rest = string;
     let may_have_zero = string.len() > 32 || has_zero(string);
     while may_have_zero && let Some(zero) = memchr::memchr(0, rest) {
@@ -574,7 +592,6 @@ fn encode_string(string: &[u8], out: &mut Vec<u8>) {
         rest = &rest[zero + 1..];
     }
     out.extend_from_slice(rest);
-    out.extend_from_slice(&END);
 }
 
 /// For a short string this takes less than the setup of a search.

@@ -4,9 +4,11 @@ use std::fmt;
 
 use uuid::Uuid;
 
+use super::key::encode_string_start;
 use super::{TableKey, name_in};
 use crate::codec::Datum;
-use crate::key::{Key, Value};
+use crate::codec::notation::Notation;
+use crate::key::{Key, KeyRange, Value};
 use crate::table::range_of;
 use crate::thunk::schema::types::Type;
 use crate::time::Hlc;
@@ -18,12 +20,13 @@ pub struct KeyType<'a>(pub &'a [u8]);
 /// One component of a key.
 enum Part<'a> {
     Plain(u8),
+    Notated(Notation),
     Array(usize),
     Optional(KeyType<'a>),
 }
 
 /// The letters of the plain components, with the names of their types.
-const NAMES: [(u8, &str); 17] = [
+const NAMES: [(u8, &str); 22] = [
     (b'B', "u8"),
     (b'H', "u16"),
     (b'I', "u32"),
@@ -41,6 +44,11 @@ const NAMES: [(u8, &str); 17] = [
     (b'u', "Uuid"),
     (b's', "String"),
     (b'y', "Vec<u8>"),
+    (Notation::Date.letter(), "Date"),
+    (Notation::Time.letter(), "Time"),
+    (Notation::DateTime.letter(), "DateTime"),
+    (Notation::OffsetDateTime.letter(), "Instant"),
+    (Notation::Decimal.letter(), "Decimal"),
 ];
 
 /// Descriptions come from stored bytes, and this bounds their nesting.
@@ -70,7 +78,7 @@ impl<'a> KeyType<'a> {
                     depth == 0
                 })?,
                 _ => {
-                    parts.push(Part::Plain(*letter));
+                    parts.push(Notation::of_letter(*letter).map_or(Part::Plain(*letter), Part::Notated));
                     continue;
                 }
             };
@@ -96,6 +104,7 @@ impl<'a> KeyType<'a> {
     pub(crate) fn widths(self) -> Option<Vec<Option<usize>>> {
         let width = |part| match part {
             Part::Array(length) => Some(Some(length)),
+            Part::Notated(notation) => Some(Some(notation.width())),
             Part::Plain(b's' | b'y') => Some(None),
             Part::Plain(b'!') => Some(Some(1)),
             Part::Plain(b'f') => Some(Some(4)),
@@ -122,6 +131,7 @@ impl<'a> KeyType<'a> {
             Some(match part {
                 Part::Array(_) | Part::Plain(b'y') => Type::Bytes,
                 Part::Optional(inner) => Type::Nullable(Box::new(inner.in_json()?)),
+                Part::Notated(notation) => Type::Notated(notation),
                 Part::Plain(b'f' | b'd') => Type::Float,
                 Part::Plain(b'!') => Type::Bool,
                 Part::Plain(b't') => Type::TimeText,
@@ -178,6 +188,7 @@ impl<'a> KeyType<'a> {
                 true => inner.take(bytes),
                 false => Some(Datum::Null),
             },
+            Part::Notated(notation) => notation.decode_text(bytes).ok().map(Datum::Text),
             Part::Plain(b'f') => one(bytes, |number: f32| Datum::Float(number.into())),
             Part::Plain(b'd') => one(bytes, Datum::Float),
             Part::Plain(b'!') => one(bytes, Datum::Bool),
@@ -233,6 +244,7 @@ impl<'a> KeyType<'a> {
                     out.push(1);
                     inner.encode(component, out)?;
                 }
+                Part::Notated(notation) => notation.encode_text(&text(), out)?,
                 Part::Plain(b'f') => f32::encode(text().parse().ok()?, out),
                 Part::Plain(b'd') => f64::encode(text().parse().ok()?, out),
                 Part::Plain(b'!') => bool::encode(text().parse().ok()?, out),
@@ -257,6 +269,21 @@ impl<'a> KeyType<'a> {
             Some(())
         })
     }
+
+    /// The keys that have the whole components of `prefix`, and then a string that begins with
+    /// `text`. Returns `None` unless a string comes next.
+    pub fn starting_with(self, prefix: &Key, text: &str) -> Option<KeyRange> {
+        let table = name_in(prefix.as_bytes())?;
+        let given = self.split(&prefix.as_bytes()[table.len() + 1..]).len();
+        let mut bytes = prefix.as_bytes().to_vec();
+        match self.parts()?.get(given)? {
+            Part::Plain(b's') => {}
+            Part::Optional(KeyType(b"s")) => bytes.push(1),
+            _ => return None,
+        }
+        encode_string_start(text.as_bytes(), &mut bytes);
+        Some(KeyRange::prefix(Key::new(bytes)))
+    }
 }
 
 /// The width in bytes of the integer with this letter, and whether it is signed.
@@ -265,17 +292,19 @@ fn integer(letter: u8) -> Option<(usize, bool)> {
     Some((1 << (place % 5), place >= 5))
 }
 
+fn name_of(letter: u8) -> &'static str {
+    let known = NAMES.iter().find(|(known, _)| *known == letter);
+    known.map_or("_", |(_, name)| name)
+}
+
 /// Shows it like a Rust type.
 impl fmt::Display for KeyType<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = |part| match part {
             Part::Array(length) => format!("[u8; {length}]"),
             Part::Optional(inner) => format!("Option<{inner}>"),
-            Part::Plain(letter) => NAMES
-                .iter()
-                .find(|(known, _)| *known == letter)
-                .map_or("_", |(_, name)| name)
-                .to_owned(),
+            Part::Notated(notation) => name_of(notation.letter()).to_owned(),
+            Part::Plain(letter) => name_of(letter).to_owned(),
         };
         let names: Vec<String> = self.parts().unwrap_or_default().into_iter().map(name).collect();
         match &names[..] {

@@ -2,7 +2,7 @@
 
 use serde::de::DeserializeOwned;
 
-use super::catalog::{self, INDEXES, IndexState};
+use super::catalog::{self, INDEXES, Maintained};
 use super::cursor::{Cursor, Page};
 use super::walk::{Filling, UNLINKED, Walk};
 use super::writing::owner_of;
@@ -40,14 +40,14 @@ impl Lookup {
         self.check(stored.and_then(catalog::decode_indexes).as_deref())
     }
 
-    fn check(&self, indexes: Option<&[IndexState]>) -> Result<(), RowError> {
-        catalog::ready_version(indexes, &self.index)
+    fn check(&self, indexes: Option<&Maintained>) -> Result<(), RowError> {
+        catalog::ready_version(indexes.map(|all| &all[..]), &self.index)
             .map(drop)
             .map_err(|why| self.error(why))
     }
 
     /// Makes the call wait while the index is being built.
-    fn when_ready(self, evaluation: &mut Evaluation<'_>) -> Result<Self, Abort> {
+    pub(super) fn when_ready(self, evaluation: &mut Evaluation<'_>) -> Result<Self, Abort> {
         evaluation.check_readable(self.table)?;
         let Err(error) = self.check(catalog::indexes_of(evaluation, self.table).as_deref()) else {
             return Ok(self);

@@ -6,24 +6,28 @@
 //! At level 3, and for rows without an annex, the first pass rewrites them.
 //!
 //! Where nothing has changed but that indexes are added, one pass adds their entries and checks
-//! nothing. Where indexes are only [dropped](super::dropping), the second pass alone is left.
+//! nothing. Where indexes are only [dropped](super::dropping), the second pass alone is left. New
+//! totals get [another pass](super::summing) after the second.
 //!
 //! Each transaction does one batch, saves its cursor and schedules the next. Writes maintain an
 //! index from the transaction that enters it on, so a pass need see each row only once. Tests:
 //! `tests/table/catalog.rs`, `tests/table/model.rs`, and under faults `sim/tests/tables.rs`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::catalog::{self, INDEXES, IndexState, TABLES, TableState};
 use super::declaration::Declare;
 use super::definition::Definition;
 use super::entries::IndexEntries;
+use super::filling::{Filler, has_parent};
 use super::row_kinds::RowKinds;
 use super::schema::{Entry, Schema};
 use super::writing::{link, owner_of};
-use super::{KeyType, Taken, name_in, range_of};
+use super::{BrokenReference, KeyType, Taken, name_in, range_of, references};
 use crate::codec::{self, Annexed, decode_value, is_same_row};
 use crate::key::{Key, KeyRange, Value};
+use crate::record::Rules;
 use crate::thunk::job::BACKDATED;
 use crate::thunk::{Direction, Evaluation, Maintenance, Portion};
 use crate::transaction::{Abort, ThunkId};
@@ -42,6 +46,11 @@ const FILLED_AT_ONCE: Portion = Portion {
     entries: 32,
     bytes: 64 << 10,
 };
+/// The same where no row is decoded or written.
+const FILLED_FROM_BYTES_AT_ONCE: Portion = Portion {
+    entries: 128,
+    bytes: 256 << 10,
+};
 
 /// The time between two batches at level 3. From level 4 on the driver alone paces them.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -49,10 +58,11 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// The pause of a migration before it looks again whether another one has ended.
 const QUEUED_FOR: Duration = Duration::from_millis(100);
 
-/// A followed backup reads about 300,000 deletions a second, and may lag by 30 s. So beyond so many
-/// entries of dropped indexes, each range deletion is followed by this pause.
+/// A followed backup reads about 300,000 changes a second, and may lag by 30 s. So beyond so many
+/// entries, each range deletion and each batch that fills indexes is followed by such a pause.
 const UNPACED_ENTRIES: u64 = 5_000_000;
 const RANGE_DELETION_PAUSE: Duration = Duration::from_millis(200);
+const FILLING_PAUSE: Duration = Duration::from_millis(25);
 
 /// How many problems are named.
 const PROBLEMS_MAX: usize = 10;
@@ -106,6 +116,9 @@ impl Definition {
             _ if is_batch => return Ok(()),
             stored => self.declare(evaluation, stored, &Declare::of(arguments))?,
         };
+        if !is_batch && entry.schema.is_some() {
+            evaluation.declare_history(self.name, self.history_s)?;
+        }
         if !is_batch {
             // The program may have other steps and rules now.
             entry.lineage.rehearsed = RowKinds::default();
@@ -150,6 +163,8 @@ impl Definition {
             now.plus(QUEUED_FOR)
         } else if has_deleted_range && entry.state.building > Some(UNPACED_ENTRIES) {
             now.plus(RANGE_DELETION_PAUSE)
+        } else if is_filling && !entry.lineage.rules.fields.is_empty() && entry.state.building > Some(UNPACED_ENTRIES) {
+            now.plus(FILLING_PAUSE)
         } else if entry.schema.is_some() {
             evaluation.next_batch().map_or(now.minus(BACKDATED), |next| next.due)
         } else {
@@ -193,17 +208,23 @@ impl Definition {
 
     fn save_indexes(&self, evaluation: &mut Evaluation<'_>, entry: &Entry) -> Result<(), Abort> {
         let state = &entry.state;
-        if *catalog::indexes_of(evaluation, self.name).unwrap_or_default() == state.indexes
-            && catalog::is_registered(evaluation, self.name)
-        {
-            return Ok(());
+        let stored = catalog::indexes_of(evaluation, self.name).unwrap_or_default();
+        let mut rules = entry.lineage.rules.clone();
+        let referrers = references::referrers(evaluation, stored.rules(), self.name);
+        rules.children = referrers.into_iter().map(|referrer| referrer.child).collect();
+        rules.children.dedup();
+        if stored[..] != state.indexes || *stored.rules() != rules || !catalog::is_registered(evaluation, self.name) {
+            TABLES.put(evaluation, self.name, &entry.pack())?;
+            evaluation.unindexed.take();
+            if stored.has_rules() || !rules.is_empty() {
+                catalog::store_indexes(evaluation, self.name, &state.indexes, &rules)?;
+            } else if state.indexes.is_empty() {
+                INDEXES.delete(evaluation, self.name)?;
+            } else {
+                INDEXES.put(evaluation, self.name, &state.indexes)?;
+            }
         }
-        TABLES.put(evaluation, self.name, &entry.pack())?;
-        evaluation.unindexed.take();
-        match state.indexes.is_empty() {
-            true => INDEXES.delete(evaluation, self.name),
-            false => INDEXES.put(evaluation, self.name, &state.indexes),
-        }
+        references::tell_parents(evaluation, self.name, &stored, &rules.references)
     }
 
     /// Takes a build a few rows or entries further.
@@ -212,30 +233,52 @@ impl Definition {
             _ if !entry.state.is_cleaning => self.name,
             Some(index) => index,
             None => {
-                self.end_pass(entry);
+                if self.add_up(evaluation, entry)? {
+                    self.end_pass(entry);
+                }
                 return Ok(());
             }
         };
+        // A node that starts adds the cleaned indexes again, and the position is then in another
+        // one. Going on from there would pass the keys of all tables between the two.
+        if codec::follows(Rules::Level7) || !entry.lineage.rules.is_empty() {
+            entry.state.next.take_if(|next| !range_of(table).contains(next));
+        }
+        let rules = &entry.lineage.rules;
         let is_new = |name: &&str| {
             entry
                 .state
                 .indexes
                 .iter()
-                .any(|index| index.name == *name && !index.is_ready)
+                .any(|index| index.name == *name && !index.is_ready && !rules.is_total(name))
         };
-        let filled = entry
+        let filled: Option<Arc<[_]>> = entry
             .is_filling()
             .then(|| self.declared.iter().map(|index| index.name).filter(is_new).collect());
+        let mut filler = None;
+        if let Some(new) = filled.as_ref().filter(|_| !entry.state.is_cleaning) {
+            if new.is_empty() && !entry.new_totals().is_empty() {
+                entry.state.is_cleaning = true;
+                return Ok(());
+            }
+            filler = Filler::of(self, rules, new);
+        }
+        let portion = filler.as_ref().map_or(FILLED_AT_ONCE, |_| FILLED_FROM_BYTES_AT_ONCE);
         let found = match filled {
-            Some(_) if !evaluation.has_groups() => many_of(evaluation, table, &mut entry.state.next)?,
+            Some(_) if !evaluation.has_groups() => many_of(evaluation, table, &mut entry.state.next, portion)?,
             _ => next_of(evaluation, table, &mut entry.state.next)?,
         };
         let is_rehearsed = self.has_handwritten_rule && entry.is_rehearsed() && !entry.state.is_cleaning;
         for (key, value) in &found {
             if entry.state.is_cleaning {
-                self.clean(evaluation, key, value, &entry.state)?;
+                self.clean(evaluation, key, value, entry)?;
+            } else if let Some(filler) = &mut filler
+                && filler.fill(evaluation, key, value)?
+            {
+                // The row stays as it is.
             } else if let Some(indexes) = &filled
                 && let Some(entries) = self.rows.add_entries((key, value), IndexEntries::only_in(indexes))
+                && self.has_parents(evaluation, key, &entries)?
                 && link(evaluation, (key, value), entries)?
             {
                 // The row needs no other check.
@@ -252,6 +295,15 @@ impl Definition {
             state.to_clean.pop();
         }
         Ok(())
+    }
+
+    fn has_parents(&self, evaluation: &mut Evaluation<'_>, row: &Key, entries: &IndexEntries) -> Result<bool, Abort> {
+        for (entry, _) in entries.iter() {
+            if !has_parent(evaluation, &self.rules.references, self.name, row, entry)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Checks a row and writes its entries, or rewrites it in the last pass.
@@ -292,7 +344,7 @@ impl Definition {
         evaluation: &mut Evaluation<'_>,
         key: &Key,
         entry: &Value,
-        state: &TableState,
+        Entry { state, lineage, .. }: &Entry,
     ) -> Result<(), Abort> {
         let is_kept = |index: &str| state.indexes.iter().any(|kept| kept.name == index);
         let is_needed = match owner_of(entry) {
@@ -307,7 +359,7 @@ impl Definition {
             }
             _ if !name_in(key.as_bytes()).is_some_and(is_kept) => false,
             Some(owner) => evaluation.get(&owner)?.is_some_and(|row| {
-                Annexed::of(row.as_bytes()).is_none_or(|row| row.links().any(|listed| listed == *key))
+                Annexed::of(row.as_bytes()).is_none_or(|row| lineage.rules.entries_of(&owner, &row).contains(key))
             }),
             // It may belong to a row that the build could not write.
             None => !state.problems.is_empty(),
@@ -336,6 +388,7 @@ impl Definition {
                     .map_or_else(|| key.to_string(), |entry| KeyType(entry.key_type).show(&key));
                 format!("{} and {other} both have the unique key {key}", key_type.show(row))
             }
+            None if abort.reason::<BrokenReference>().is_some() => abort.to_string(),
             None if matches!(abort, Abort::Malformed(_)) => {
                 format!("{} is not of the table's types", key_type.show(row))
             }
@@ -379,7 +432,7 @@ impl Definition {
     }
 }
 
-fn note(state: &mut TableState, problem: String) {
+pub(super) fn note(state: &mut TableState, problem: String) {
     if state.problems.len() < PROBLEMS_MAX {
         state.problems.push(problem);
     }
@@ -397,11 +450,16 @@ pub(super) fn next_of(
 }
 
 /// The same in larger steps.
-fn many_of(evaluation: &mut Evaluation<'_>, table: &str, next: &mut Option<Key>) -> Result<Vec<(Key, Value)>, Abort> {
-    let found = evaluation.portion(&rest_of(table, next), FILLED_AT_ONCE)?;
+fn many_of(
+    evaluation: &mut Evaluation<'_>,
+    table: &str,
+    next: &mut Option<Key>,
+    portion: Portion,
+) -> Result<Vec<(Key, Value)>, Abort> {
+    let found = evaluation.portion(&rest_of(table, next), portion)?;
     *next = found
         .last()
-        .filter(|_| FILLED_AT_ONCE.is_filled_by(&found))
+        .filter(|_| portion.is_filled_by(&found))
         .map(|(last, _)| last.next());
     Ok(found.into_iter().map(|(key, found)| (key, found.value)).collect())
 }

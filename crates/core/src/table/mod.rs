@@ -12,6 +12,7 @@
 mod audit;
 pub mod catalog;
 mod changing;
+pub mod checking;
 mod choice;
 mod conversions;
 mod cursor;
@@ -23,9 +24,15 @@ mod entries;
 mod enums;
 mod evolution;
 pub mod feed;
+mod filling;
+pub mod history;
 pub mod index;
+mod index_rules;
+pub mod input;
+mod iter;
 pub mod key;
 mod key_names;
+mod key_notation;
 pub mod key_scan;
 pub mod key_type;
 mod lookup;
@@ -35,23 +42,34 @@ mod named;
 pub mod number;
 pub mod own;
 mod partition;
+pub mod put_rows;
 pub(crate) mod recent;
+pub(crate) mod references;
 mod rehearsal;
 mod remembered;
+pub(crate) mod removal;
 mod rewriting;
 mod row_key;
 mod row_kinds;
 mod row_type;
 pub mod rows;
+mod rule_changes;
 mod schema;
+mod share;
+mod summing;
+mod sums;
+pub mod text_start;
+mod totals;
 pub mod tuple;
 pub mod walk;
 pub mod writing;
 
 pub use cursor::{Cursor, InvalidCursor, Page};
 pub use definition::{Definition, Migration};
+pub use entries::Derived;
 pub use feed::{Feed, FeedMark, InvalidFeedMark};
 pub use index::{Index, IndexEntries, IndexedTable, Indexes, Indexing, Taken};
+pub use iter::Iter;
 pub use key::{KeyEnums, KeyError, TableKey};
 pub use key_type::KeyType;
 pub use lookup::Lookup;
@@ -60,7 +78,11 @@ pub use number::Number;
 pub(crate) use partition::component;
 #[cfg(feature = "macros")]
 pub use plimsoll_macros::{Row, TableKey};
-pub use schema::{Variants, dropped_indexes_in, outline_in, variants_in};
+pub use references::BrokenReference;
+pub use schema::{Variants, dropped_indexes_in, is_derived_in, outline_in, variants_in};
+pub use sums::Total;
+pub use text_start::StartOf;
+pub use totals::{Summand, Totals};
 pub use tuple::{ComponentOf, PrefixBounds, PrefixOf};
 
 use std::cell::Cell;
@@ -146,6 +168,8 @@ pub struct Table<K, V, I = ()> {
     encode_own_key: Option<fn(&V, &mut Vec<u8>)>,
     partition: Option<fn() -> partition::Component>,
     version: u32,
+    /// For how many seconds its changes are kept; 0 without history.
+    history_s: u32,
     older: Older<V>,
     /// The table takes keys and returns values, and holds neither.
     types: PhantomData<fn(K) -> V>,
@@ -206,6 +230,14 @@ pub enum RowError {
         index: String,
         /// Why not.
         why: &'static str,
+    },
+    /// The history of a row cannot be read, or does not reach back far enough.
+    #[error("the history of table {table} cannot answer this: {why}")]
+    History {
+        /// The table.
+        table: String,
+        /// Why not.
+        why: String,
     },
     /// The bounds of the range are variants of an enum.
     #[error(transparent)]
@@ -361,6 +393,7 @@ impl<K, V> Table<K, V> {
             encode_own_key: None,
             partition: None,
             version: 1,
+            history_s: 0,
             older: Older::NONE,
             types: PhantomData,
         }

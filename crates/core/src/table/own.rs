@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 
 use super::entries::{IndexEntries, Kind};
+use super::index_rules::IndexRules;
 use super::schema::Lineage;
+use super::share::index_of;
 use crate::codec::Annexed;
 use crate::key::{Key, Value};
+use crate::table::Definition;
 use crate::table::catalog::TableState;
 use crate::table::declaration::{Declare, RuleCheck};
-use crate::table::{Definition, name_in};
 use crate::thunk::catch;
 use crate::transaction::ThunkId;
 
@@ -58,18 +60,27 @@ impl OwnTable<'_> {
         self.has_handwritten_rule() && checked_by != Some(self.program)
     }
 
-    /// The ready indexes in which a stored row has other entries than the rule gives it.
-    pub fn stale_indexes(self, state: &TableState, row @ (_, value): (&Key, &Value)) -> Vec<String> {
+    /// The ready indexes in which these stored rows have other entries than the rule gives them.
+    pub fn stale_indexes(self, state: &TableState, rows: &[(Key, Value)]) -> BTreeSet<String> {
+        let rules = Lineage::of(state).unwrap_or_default().rules;
+        let is_ready = |name: &String| state.indexes.iter().any(|index| index.is_ready && index.name == *name);
+        let differing = rows.iter().flat_map(|(key, value)| self.differing(&rules, key, value));
+        differing.filter(is_ready).collect()
+    }
+
+    fn differing(self, rules: &IndexRules, key: &Key, value: &Value) -> Vec<String> {
+        let row = (key, value);
         let by_rule = catch(|| self.table.rows.add_entries(row, IndexEntries::default()));
         let (Ok(Some(by_rule)), Some(annex)) = (by_rule, Annexed::of(value.as_bytes())) else {
             return Vec::new();
         };
         let wanted = by_rule.iter().filter(|(_, entry)| entry.kind != Kind::Wrapped);
         let wanted = BTreeSet::from_iter(wanted.map(|(key, _)| key));
-        let listed = BTreeSet::from_iter(annex.link_bytes());
-        let is_ready = |name: &&str| state.indexes.iter().any(|index| index.is_ready && index.name == *name);
-        let differing = wanted.symmetric_difference(&listed).filter_map(|key| name_in(key));
-        differing.filter(is_ready).map(str::to_owned).collect()
+        let implied = rules.implied(key, &annex);
+        let mut held = BTreeSet::from_iter(annex.link_bytes());
+        held.extend(implied.iter().map(|(key, _)| key));
+        let differing = wanted.symmetric_difference(&held).filter_map(|link| index_of(link));
+        differing.map(str::to_owned).collect()
     }
 
     /// The thunk with which logs of level 3 declare the table. Nothing submits it any more.

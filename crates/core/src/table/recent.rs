@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::RowError;
-use super::catalog::IndexState;
+use super::catalog::Maintained;
 use super::entries::IndexEntries;
 use crate::key::{Key, Value};
 
@@ -11,7 +11,7 @@ use crate::key::{Key, Value};
 #[derive(Default)]
 pub(crate) struct Recent {
     /// The last table that was found to have indexes, until the transaction changes the catalog.
-    pub(super) indexes: Option<(&'static str, Rc<[IndexState]>)>,
+    pub(super) indexes: Option<(&'static str, Rc<Maintained>)>,
     /// Whether no `delete_later` is under way, until the transaction begins one.
     pub(crate) has_no_deletions: bool,
     /// The entries of the last row that was read, which a write of that row needs.
@@ -36,6 +36,11 @@ pub(super) struct RuleId {
 /// Gives the entries of a stored row.
 pub(super) trait Rule {
     fn entries_of(&self, row: &Key, stored: &Value) -> Result<IndexEntries, RowError>;
+
+    /// Whether it may read a row as an earlier type, and so give other entries than its bytes do.
+    fn converts(&self) -> bool {
+        true
+    }
 
     /// `None` if it cannot be told, so that recent entries are never used.
     fn id(&self) -> Option<RuleId> {

@@ -7,7 +7,7 @@ use super::changing::{self, Changed, NewValue};
 use super::recent::{Rule, RuleId, Source};
 use super::remembered::Remembered;
 use super::writing::Writer;
-use super::{IndexEntries, Indexing, RowError, Table, TableKey};
+use super::{Index, IndexEntries, Indexing, RowError, Table, TableKey};
 use crate::codec::{self, EncodeError};
 use crate::key::{Key, KeyRange, Value};
 use crate::thunk::{Delete, Direction, Evaluation, Put, catch};
@@ -127,6 +127,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         };
         let value = self.decode_value(&row, &stored)?;
         if self.has_rule()
+            && !Index::need_no_code(self.declared)
             && evaluation.may_write(&row)
             && let Some(rule) = self.id()
         {
@@ -190,6 +191,10 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Changed for Table<K, V
 impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Rule for Table<K, V, I> {
     fn entries_of(&self, row: &Key, stored: &Value) -> Result<IndexEntries, RowError> {
         self.entries_of_stored(row, stored)
+    }
+
+    fn converts(&self) -> bool {
+        !self.older.is_empty()
     }
 
     fn id(&self) -> Option<RuleId> {

@@ -10,6 +10,7 @@ use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::catalog::{MigrationState, TABLES, TableState, indexes_of, state_of};
+use super::index_rules::IndexRules;
 use super::name_in;
 use super::row_key::RowKey;
 use super::row_kinds::RowKinds;
@@ -101,11 +102,18 @@ pub(super) struct Lineage {
     pub(super) has_unchecked_keys: bool,
     /// Empty unless a build or a migration is under way.
     pub(super) rehearsed: RowKinds,
+    /// Empty unless a record of level 7 or later has declared the table.
+    pub(super) rules: IndexRules,
 }
 
 /// The hash of the outline of a table's row type.
 pub fn outline_in(state: &TableState) -> Option<u64> {
     Some(Schema::of(state)?.types.outline.0)
+}
+
+/// Whether a table's rows are known to hold their own keys.
+pub fn is_derived_in(state: &TableState) -> bool {
+    Lineage::of(state).is_some_and(|lineage| lineage.row_key.is_some())
 }
 
 /// The enums in the keys of a table and its indexes.
@@ -141,6 +149,9 @@ impl Serialize for Lineage {
             fields.serialize_field("variants", &self.variants)?;
             fields.serialize_field("has_unchecked_keys", &self.has_unchecked_keys)?;
             fields.serialize_field("rehearsed", &self.rehearsed)?;
+        }
+        if !self.rules.is_empty() {
+            fields.serialize_field("rules", &self.rules)?;
         }
         fields.end()
     }

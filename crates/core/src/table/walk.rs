@@ -192,7 +192,7 @@ impl<'a> Walk<'a> {
                 .iter()
                 .flatten()
                 .find_map(|stored| catalog::decode_indexes(&stored.value));
-            version = catalog::ready_version(indexes.as_deref(), index).map_err(stuck)?;
+            version = catalog::ready_version(indexes.as_ref().map(|all| &all[..]), index).map_err(stuck)?;
             self.entries.reserve(found.len());
             for (entry, stored) in &found {
                 self.entries

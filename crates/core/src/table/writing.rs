@@ -1,16 +1,20 @@
 //! Writes a row together with its index entries.
 //!
 //! A stored row lists the entries that it has, and each entry names its row. So entries are removed
-//! whatever rule made them, and never another row's. Rows of the release before have no such list:
-//! the rule says which entries they may have. See `docs/internals/storage.md#rows`.
+//! whatever rule made them, and never another row's. A row need not list the entries that the
+//! [catalog's rules](super::index_rules) yield from its bytes. Rows without an annex have no list:
+//! the table's rule says which entries they may have. See `docs/internals/storage.md#rows`.
 
 use smallvec::SmallVec;
 
-use super::catalog::{self, IndexState};
+use super::catalog::{self, IndexState, Maintained};
 use super::entries::{Entry, Index, IndexEntries, Kind};
+use super::index_rules::{Implied, IndexRules};
 use super::recent::Rule;
 use super::remembered::Remembered;
-use super::schema;
+use super::share::is_share;
+use super::sums::{self, Changes};
+use super::{references, schema};
 
 use crate::codec::{self, Annexed, NewRow, without_annex};
 use crate::key::{Key, Value};
@@ -18,13 +22,6 @@ use crate::record::Rules;
 use crate::thunk::Evaluation;
 use crate::time::Hlc;
 use crate::transaction::Abort;
-
-/// Whether a row is written as the release before did. No record of that release has met a row with
-/// an annex, so such a row is always written in the present way.
-#[inline]
-pub(super) fn is_legacy(evaluation: &Evaluation<'_>, stored: Option<&Value>) -> bool {
-    evaluation.is_bare() && stored.is_none_or(|stored| Annexed::of(stored.as_bytes()).is_none())
-}
 
 /// The key of the row to which a stored entry belongs, if it says so.
 #[inline]
@@ -101,10 +98,30 @@ struct Before<'a> {
     by_rule: IndexEntries,
     /// It lists the row's entries.
     annex: Option<&'a Annexed<'a>>,
+    /// The entries that it has without listing them.
+    implied: Implied,
+    /// Whether those are all that the rule would give it. Then `by_rule` is left empty.
+    is_all_implied: bool,
 }
 
-/// Writes of entries; `None` deletes one.
-type Changes = SmallVec<(Key, Option<Value>), 4>;
+impl Before<'_> {
+    /// Whether the rule gives the row an entry with this key.
+    fn has(&self, key: &[u8]) -> bool {
+        match self.is_all_implied {
+            true => self.implied.has(key),
+            false => self.by_rule.has(key),
+        }
+    }
+
+    /// Whether the rule gives the row this very entry.
+    #[inline]
+    fn has_same(&self, key: &[u8], entry: &Entry) -> bool {
+        match self.is_all_implied {
+            true => self.implied.has(key),
+            false => self.by_rule.get(key) == Some(entry),
+        }
+    }
+}
 
 /// One write, while its entries are checked.
 struct Write<'a> {
@@ -185,11 +202,13 @@ impl Writer<'_> {
         (value, entries): (Option<NewRow<'_>>, &mut IndexEntries),
         is_repair: bool,
     ) -> Result<(), Abort> {
-        let before = self.before(evaluation, row, stored);
+        let maintained = catalog::indexes_of(evaluation, self.table);
+        let with_rules = maintained.as_deref().filter(|maintained| maintained.has_rules());
+        let before = self.before(evaluation, row, stored, with_rules);
         if let Some(fault) = entries.fault.take() {
             return Err(*fault);
         }
-        let are_ready = self.keep_maintained(evaluation, entries, &before)?;
+        let are_ready = self.keep_maintained(evaluation, maintained.as_deref(), entries, &before)?;
         if (!are_ready || evaluation.shared_indexes.is_some()) && !is_repair && codec::is_revised() {
             self.await_unique(evaluation, entries, &before, are_ready)?;
         }
@@ -210,30 +229,127 @@ impl Writer<'_> {
             is_repair,
         };
         let mut changes = Changes::new();
-        if !(codec::takes_shortcuts() && write.keeps_all(entries)) {
+        let keeps_all = codec::takes_shortcuts()
+            && match with_rules {
+                Some(_) => write.keeps_all_by_rules(entries),
+                None => write.keeps_all(entries),
+            };
+        if !keeps_all {
             write.plan(evaluation, entries, self.rule(), &mut changes)?;
         }
-        match value.map(|value| value.linked(expiry, entries.iter().map(|(key, _)| key))) {
+        let value = match with_rules {
+            Some(maintained) => {
+                let rules = maintained.rules();
+                if value.is_some() {
+                    self.check_new_row(evaluation, rules, &write, entries)?;
+                } else if stored.is_some() {
+                    self.check_childless(evaluation, rules, row)?;
+                }
+                if !rules.totals.is_empty() {
+                    self.plan_totals(evaluation, maintained, &write, (value.as_ref(), entries), &mut changes)?;
+                }
+                value.map(|value| write.linked_by(rules, value, entries))
+            }
+            None => value.map(|value| value.linked(expiry, entries.iter().map(|(key, _)| key))),
+        };
+        match value {
             Some(value) if is_repair && stored.is_some_and(|stored| *stored.value == value) => {}
             Some(value) => evaluation.put_in_table(row, value)?,
             None => evaluation.delete_in_table(row)?,
         }
-        changes.iter_mut().try_for_each(|(key, value)| match value.take() {
-            Some(value) => evaluation.put_in_table(key, value),
-            None => evaluation.delete_in_table(key),
-        })
+        sums::apply(evaluation, &mut changes)
+    }
+
+    /// Fails if the new row refers to a row that is missing, or would expire under its children.
+    fn check_new_row(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        rules: &IndexRules,
+        write: &Write<'_>,
+        entries: &IndexEntries,
+    ) -> Result<(), Abort> {
+        let table = self.table;
+        if write.expiry.is_some()
+            && let Some(referrer) = references::referrers(evaluation, rules, table).pop()
+        {
+            return Err(Abort::Malformed(format!(
+                "a row of table {table} cannot expire, because table {} refers to it",
+                referrer.child
+            )));
+        }
+        if rules.references.is_empty() {
+            return Ok(());
+        }
+        // A parent that the row had stays while the reference is ready, and its build checks it.
+        for (key, _) in entries
+            .iter()
+            .filter(|(key, _)| write.is_repair || !write.before.has(key))
+        {
+            references::check_parent(evaluation, &rules.references, table, write.row, key)?;
+        }
+        Ok(())
+    }
+
+    fn check_childless(&self, evaluation: &mut Evaluation<'_>, rules: &IndexRules, row: &Key) -> Result<(), Abort> {
+        match references::check_childless(evaluation, rules, self.table, row, false) {
+            // A thunk may take any error of a deletion to mean that the row has children.
+            Err(abort) if abort.is_void() => Err(evaluation.fail(abort)),
+            checked => checked,
+        }
+    }
+
+    /// Collects the writes that take the old row's shares out of the totals, and add the new one's.
+    #[inline(never)]
+    fn plan_totals(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        maintained: &Maintained,
+        write: &Write<'_>,
+        (value, entries): (Option<&NewRow<'_>>, &IndexEntries),
+        changes: &mut Changes,
+    ) -> Result<(), Abort> {
+        let refusal = |why: &str| Err(Abort::Malformed(format!("table {} has totals, {why}", self.table)));
+        let is_misplaced = |entry: &Entry| (entry.kind == Kind::Share) != maintained.rules().is_total(entry.index);
+        if write.expiry.is_some() {
+            return refusal("so its rows cannot expire");
+        } else if value.is_some_and(|value| !value.has_annex()) {
+            return refusal("so its rows must be stored with their field names; make the row smaller");
+        } else if entries.values().any(is_misplaced) {
+            return refusal("which this write takes for other indexes; use the definition that is registered");
+        }
+        sums::plan(
+            evaluation,
+            &mut write.before.annex.into_iter().flat_map(Annexed::link_bytes),
+            &mut entries.iter().map(|(link, _)| link),
+            &|key| maintained.total_counting(write.row, key),
+            changes,
+        )
     }
 
     /// A row of another type has no entries by the rule. It must still be possible to replace it.
-    fn before<'s>(&self, evaluation: &mut Evaluation<'_>, row: &Key, stored: Option<&'s Stored<'s>>) -> Before<'s> {
-        let Some(stored) = stored else { return Before::default() };
-        Before {
-            by_rule: self
-                .rule()
-                .map(|rule| evaluation.recent.get_mut().entries_of(rule, row, stored.value))
-                .unwrap_or_default(),
-            annex: stored.annex.as_ref(),
+    #[inline]
+    fn before<'s>(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        row: &Key,
+        stored: Option<&'s Stored<'s>>,
+        with_rules: Option<&Maintained>,
+    ) -> Before<'s> {
+        let mut before = Before::default();
+        let Some(stored) = stored else { return before };
+        before.annex = stored.annex.as_ref();
+        if let Some((maintained, annex)) = with_rules.zip(before.annex) {
+            before.implied = maintained.rules().implied(row, annex);
+            before.is_all_implied = maintained.needs_no_code
+                && !annex.lists_all()
+                && annex.link_bytes().all(is_share)
+                && Index::need_no_code(self.declared)
+                && self.rule().is_some_and(|rule| !rule.converts());
         }
+        if let Some(rule) = self.rule().filter(|_| !before.is_all_implied) {
+            before.by_rule = evaluation.recent.get_mut().entries_of(rule, row, stored.value);
+        }
+        before
     }
 
     /// Makes the call wait if it claims a new key in a unique index that is being built. The
@@ -255,7 +371,7 @@ impl Writer<'_> {
             let is_online = |index: &Index| index.is_online && entry.is_in(index.name);
             let awaits_first_build = codec::follows(Rules::Level7) && !self.declared.iter().any(is_online);
             entry.kind == Kind::Unique
-                && !before.by_rule.has(key)
+                && !before.has(key)
                 && tables.any(|table| schema::is_being_filled(evaluation, table, entry.index, awaits_first_build))
         });
         let Some((_, entry)) = awaited else { return Ok(()) };
@@ -268,6 +384,7 @@ impl Writer<'_> {
     fn keep_maintained(
         &self,
         evaluation: &mut Evaluation<'_>,
+        maintained: Option<&Maintained>,
         entries: &mut IndexEntries,
         before: &Before<'_>,
     ) -> Result<bool, Abort> {
@@ -281,12 +398,12 @@ impl Writer<'_> {
         }
         entries.retain(|entry| entry.kind != Kind::Wrapped);
         let has_entries = || before.annex.is_some_and(Annexed::has_links);
-        let maintained = match catalog::indexes_of(evaluation, table) {
+        let maintained: &[IndexState] = match maintained {
             Some(maintained) => maintained,
             None if self.rule().is_some() && self.declared.is_empty() || self.rule().is_none() && !has_entries() => {
                 return Ok(true);
             }
-            None if catalog::is_registered(evaluation, table) => [].into(),
+            None if catalog::is_registered(evaluation, table) => &[],
             None if self.rule().is_some() => return Ok(true),
             None => {
                 return Err(Abort::Malformed(format!(
@@ -324,13 +441,50 @@ impl Write<'_> {
     /// expiry. Then [`plan`](Self::plan) would read nothing and change nothing.
     #[inline]
     fn keeps_all(&self, entries: &IndexEntries) -> bool {
-        let Before { by_rule, annex } = self.before;
+        let Before { by_rule, annex, .. } = self.before;
         let Some(annex) = annex.filter(|annex| annex.expiry == self.expiry && !self.is_repair) else {
             return false;
         };
         let (mut links, mut old) = (annex.link_bytes(), by_rule.iter());
         let is_kept = |entry @ (key, _)| links.next() == Some(key) && old.next() == Some(entry);
         entries.iter().all(is_kept) && links.next().is_none()
+    }
+
+    /// The same in a table with rules, whose rows have implied entries too. Shares do not matter.
+    fn keeps_all_by_rules(&self, entries: &IndexEntries) -> bool {
+        let Before { annex, implied, .. } = self.before;
+        let Some(annex) = annex.filter(|annex| annex.expiry == self.expiry && !self.is_repair) else {
+            return false;
+        };
+        let mut links = annex.link_bytes().filter(|link| !is_share(link));
+        let mut implied_left = implied.iter().len();
+        for (key, entry) in entries.iter().filter(|(_, entry)| entry.kind != Kind::Share) {
+            if !self.before.has_same(key, entry) {
+                return false;
+            } else if self.before.is_all_implied || implied.has(key) {
+                implied_left -= 1;
+            } else if links.next() != Some(key) {
+                return false;
+            }
+        }
+        implied_left == 0 && links.next().is_none()
+    }
+
+    /// The stored form of a new row, which lists only the entries that the rules do not yield. If
+    /// they yield one that the row is not to have, it lists all, and says so.
+    fn linked_by(&self, rules: &IndexRules, value: NewRow<'_>, entries: &IndexEntries) -> Value {
+        let implied = (value.fields()).map_or_else(Implied::default, |fields| rules.yielded(self.row, fields));
+        let links = entries.iter().map(|(key, _)| key).filter(|key| !implied.has(key));
+        let mut links = SmallVec::<&[u8], 4>::from_iter(links);
+        let lists_all = links.len() + implied.iter().len() != entries.iter().len();
+        if lists_all {
+            links = entries.iter().map(|(key, _)| key).collect();
+        }
+        let linked = value.linked(self.expiry, links.iter().copied());
+        match Annexed::of(linked.as_bytes()).filter(|annex| annex.lists_all() != lists_all) {
+            Some(annex) => annex.listing_all(lists_all),
+            None => linked,
+        }
     }
 
     /// Collects the writes of entries, and leaves only those `entries` that the row is to list.
@@ -344,7 +498,7 @@ impl Write<'_> {
     ) -> Result<(), Abort> {
         self.plan_removals(evaluation, entries, changes)?;
         let mut lacking = Vec::new();
-        for (key, entry) in entries.iter() {
+        for (key, entry) in entries.iter().filter(|(_, entry)| entry.kind != Kind::Share) {
             let key = Key::new(key);
             match self.step(evaluation, &key, entry, rule)? {
                 Step::Put(value) => changes.push((key, Some(value))),
@@ -363,8 +517,21 @@ impl Write<'_> {
         entries: &IndexEntries,
         changes: &mut Changes,
     ) -> Result<(), Abort> {
-        let Before { by_rule, annex } = self.before;
-        let is_gone = |key: &&[u8]| !entries.has(key);
+        let Before {
+            by_rule,
+            annex,
+            implied,
+            ..
+        } = self.before;
+        for (key, is_unique) in implied.iter().filter(|(key, _)| !entries.has(key)) {
+            let key = Key::new(key);
+            // The row may be a duplicate that an unfinished build has not given its entry.
+            let is_own = |found: Value| owner_of(&found).is_none_or(|owner| owner == *self.row);
+            if !is_unique || evaluation.get(&key)?.is_none_or(is_own) {
+                changes.push((key, None));
+            }
+        }
+        let is_gone = |key: &&[u8]| !entries.has(key) && !is_share(key) && !implied.has(key);
         let gone: Vec<_> = match annex {
             Some(annex) => annex.link_bytes().filter(is_gone).collect(),
             None => by_rule.iter().map(|(key, _)| key).filter(is_gone).collect(),
@@ -392,10 +559,17 @@ impl Write<'_> {
         entry: &Entry,
         rule: Option<&dyn Rule>,
     ) -> Result<Step, Abort> {
-        let Before { by_rule, annex } = self.before;
+        let Before {
+            by_rule,
+            annex,
+            implied,
+            ..
+        } = self.before;
         let old = by_rule.get(key.as_bytes());
-        let is_listed = annex.map(|annex| annex.link_bytes().any(|link| link == key.as_bytes()));
-        if old == Some(entry) && !self.is_repair {
+        let is_implied = implied.has(key.as_bytes());
+        let is_listed = annex.map(|annex| is_implied || annex.link_bytes().any(|link| link == key.as_bytes()));
+        let is_unchanged = old == Some(entry) || is_implied && self.before.is_all_implied;
+        if is_unchanged && !self.is_repair {
             match is_listed {
                 Some(true) if annex.and_then(|annex| annex.expiry) == self.expiry => return Ok(Step::Keep),
                 // A thunk need not declare the entries that it leaves as they are.
@@ -416,7 +590,7 @@ impl Write<'_> {
             Some(found) if is_unique => match owner_of(found) {
                 Some(owner) => owner == *self.row || !still_has(evaluation, &owner, key, rule)?,
                 // An empty value does not say whose the entry is.
-                None if without_annex(found.as_bytes()).is_empty() => old.is_some(),
+                None if without_annex(found.as_bytes()).is_empty() => self.before.has(key.as_bytes()),
                 None => entry.has_value_of(found) || old.is_some_and(|old| old.has_value_of(found)),
             },
             _ => true,
@@ -424,7 +598,7 @@ impl Write<'_> {
         match is_free {
             true => Ok(Step::Put(value)),
             // The row was a duplicate before the index existed, and gets no worse.
-            false if old.is_some() && !self.is_repair => Ok(Step::Lack),
+            false if self.before.has(key.as_bytes()) && !self.is_repair => Ok(Step::Lack),
             false => Err(entry.taken_in_words(key)),
         }
     }

@@ -2,7 +2,7 @@
 
 use super::view::View;
 use crate::id::GroupId;
-use crate::key::{Key, KeyRange};
+use crate::key::{Key, KeyRange, history};
 use crate::transaction::Footprint;
 
 /// What a thunk may touch.
@@ -59,6 +59,14 @@ impl<'a> Touch<'a> {
         match self {
             Self::Scans(range) => range.is_empty() || ranges.iter().any(|allowed| allowed.covers(range)),
             Self::Reads(key) | Self::Writes(key) => ranges.iter().any(|allowed| allowed.contains(key)),
+        }
+    }
+
+    /// Whether it may meet the history of rows.
+    pub(super) fn is_of_history(self) -> bool {
+        match self {
+            Self::Reads(key) | Self::Writes(key) => history::contains(key),
+            Self::Scans(range) => history::overlaps(range),
         }
     }
 

@@ -4,6 +4,7 @@
 //! transaction itself, and nested thunks have savepoints. Tests: `tests/thunks/`.
 
 mod checks;
+mod history;
 mod lineage;
 mod locks;
 mod random;
@@ -29,7 +30,7 @@ use super::{Operator, OperatorError, Thunk};
 use crate::codec::{self, DecodeError, EncodeError};
 use crate::id::{GroupId, TransactionId};
 use crate::key::{Direction, INDEXES_PREFIX, Key, KeyRange, Value};
-use crate::limits::{ACCESS_COST, CALLS_NESTED_MAX, KEY_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::limits::{ACCESS_COST, CALLS_NESTED_MAX, ENTRY_COST, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::record::{Rules, Seed};
 use crate::table::recent::Recent;
 use crate::time::{Hlc, Timestamp};
@@ -88,6 +89,7 @@ pub struct Evaluation<'a> {
     /// The last key of a table that a raw write was found to be allowed, with that writer.
     raw_allowed: Option<(Writer, Key)>,
     pub(crate) recent: RefCell<Recent>,
+    recording: history::Recording<'a>,
     /// The last stored values that were read. A write looks at the row that it replaces, which is
     /// mostly one of these.
     last_read: [Option<(Key, Option<Value>)>; 2],
@@ -129,6 +131,7 @@ impl<'a> Evaluation<'a> {
             unindexed: Cell::new(""),
             raw_allowed: None,
             recent: RefCell::default(),
+            recording: history::Recording::of(invocation.header),
             last_read: [None, None],
             fault: None,
         }
@@ -523,6 +526,18 @@ impl<'a> Evaluation<'a> {
         }
     }
 
+    /// What this transaction has written at `key`, if anything: a value, or `None` for a deletion.
+    pub(crate) fn written(&self, key: &Key) -> Option<&Option<Value>> {
+        self.writes.get(key)
+    }
+
+    /// The keys of `range` that this transaction has written, and whether each has a value.
+    pub(crate) fn written_within(&mut self, range: &KeyRange) -> Result<BTreeMap<Key, bool>, Abort> {
+        let written = self.writes.keys_within(range);
+        self.charge(ENTRY_COST * written.len())?;
+        Ok(written)
+    }
+
     /// The value that a write of `key` would replace, at no cost; `None` if it is not allowed.
     pub(crate) fn replaced(&mut self, key: &Key) -> Result<Option<Value>, Abort> {
         // The value may keep the thunk from the write, and groups show only the keys that were
@@ -622,6 +637,7 @@ impl<'a> Evaluation<'a> {
         if value.is_some() {
             self.await_deletion(key.as_bytes())?;
         }
+        self.keep_history(writer, key, value.as_ref())?;
         self.write_unchecked(key, value)
     }
 

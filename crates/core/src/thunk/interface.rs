@@ -1,7 +1,7 @@
 //! The functions and tables of a program, with their types as JSON shows them.
 
 use crate::feed::access::feeds;
-use crate::table::Taken;
+use crate::table::{BrokenReference, Definition as TableDefinition, Taken};
 use crate::thunk::Registry;
 use crate::thunk::query::query_id;
 use crate::thunk::schema::explorer::Explorer;
@@ -53,6 +53,8 @@ pub struct TableTypes {
     pub row: Type,
     /// The names of its indexes.
     pub indexes: Vec<&'static str>,
+    /// Whether clients may write its rows, unlike those of a total.
+    pub is_writable: bool,
 }
 
 /// The types of a feed: those of its table, or any JSON if that is not among the chosen ones.
@@ -103,7 +105,23 @@ impl Interface {
             key: table.key_type().in_json().unwrap_or(Type::Raw),
             row: explorer.explore(table.row_type, Form::Row, &format!("the rows of {}", table.name())),
             indexes: table.index_names(),
+            is_writable: true,
         }));
+        for table in &chosen {
+            tables.extend(table.total_types().map(|(name, row_type)| {
+                TableTypes {
+                    name,
+                    key: table
+                        .index_key_type(name)
+                        .and_then(|key| key.in_json())
+                        .unwrap_or(Type::Raw),
+                    row: explorer.explore(row_type, Form::Row, &format!("the rows of {name}")),
+                    indexes: Vec::new(),
+                    is_writable: false,
+                }
+            }));
+        }
+        tables.sort_by_key(|table| table.name);
 
         let gaps = std::mem::take(&mut explorer.gaps);
         let Merged {
@@ -144,8 +162,10 @@ impl Signature {
         let arguments = explore(types.arguments, Form::Argument, "arguments");
         // A unique index refuses in the name of the thunk that writes.
         let taken = (!registry.is_query(&id)).then(probed::<Taken>);
+        let has_references = registry.tables().any(TableDefinition::has_references);
+        let broken = taken.filter(|_| has_references).map(|_| probed::<BrokenReference>());
         let refusals = types.refusal.map_or(vec![Type::Any], |own| {
-            let all = [own].into_iter().chain(taken);
+            let all = [own].into_iter().chain(taken).chain(broken);
             all.map(|one| explore(one, Form::Refusal, "error")).collect()
         });
         Some(Self {

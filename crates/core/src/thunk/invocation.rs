@@ -4,7 +4,7 @@ use super::Keys;
 use super::job::Run;
 use crate::id::TransactionId;
 use crate::key::Value;
-use crate::record::{Rules, Seed};
+use crate::record::{Header, Rules, Seed};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{ThunkId, Transaction};
 
@@ -29,6 +29,8 @@ pub(super) struct Invocation<'a> {
     pub(super) seed: Option<&'a Seed>,
     /// How many more times the thunk is run, to compare its effects.
     pub(super) repetitions: u8,
+    /// That of its record, for the history of rows; `None` for a query.
+    pub(super) header: Option<&'a Header>,
 }
 
 impl<'a> Invocation<'a> {
@@ -41,7 +43,7 @@ impl<'a> Invocation<'a> {
             _ => None,
         };
         Self {
-            id: call.retry().map_or(transaction.id, |retry| retry.id),
+            id: transaction.first_id(),
             thunk: &call.thunk,
             arguments: &call.arguments,
             now,
@@ -53,6 +55,7 @@ impl<'a> Invocation<'a> {
             is_tentative: false,
             seed: transaction.header.seed.as_deref(),
             repetitions: transaction.header.repetitions,
+            header: Some(&transaction.header),
         }
     }
 

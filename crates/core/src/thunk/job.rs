@@ -29,6 +29,8 @@ pub const OWN_PREFIX: &str = "~plimsoll.";
 pub const MAINTENANCE_PREFIX: &str = "plimsoll.table";
 /// What the names of the thunks begin with that the workers of actions submit.
 pub const ACTION_PREFIX: &str = "plimsoll.action.";
+/// The thunk through which tools write typed rows. A scope that has `plimsoll.put` has it too.
+pub const PUT_ROWS: &str = "plimsoll.put_rows";
 /// Each [`Job`] by its id.
 pub(crate) const JOBS: &str = "~plimsoll.jobs";
 /// The last [`Failure`] of each job.
@@ -85,7 +87,7 @@ const COLLECTED_AT_ONCE: Portion = Portion {
 
 /// Whether a thunk with a reserved name runs code of the program all the same.
 pub fn wraps_program(thunk: &ThunkId) -> bool {
-    thunk.name.starts_with(MAINTENANCE_PREFIX) || thunk.name.starts_with(ACTION_PREFIX)
+    thunk.name.starts_with(MAINTENANCE_PREFIX) || thunk.name.starts_with(ACTION_PREFIX) || thunk.name == PUT_ROWS
 }
 
 pub(super) fn key_in(table: &str, parts: &[&[u8]]) -> Key {

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::build::Build;
 use crate::key::Key;
-use crate::table::Table;
+use crate::table::{Definition, Table};
 use crate::transaction::ThunkId;
 
 /// The thunks that were registered at run time, by the hash of the manifest that lacks them.
@@ -18,12 +18,16 @@ pub(crate) const ADDED: Table<(u64, String, u32), ()> = Table::new("~plimsoll.re
 #[derive(Debug)]
 pub(crate) struct Manifest {
     pub(crate) tables: Vec<&'static str>,
+    /// The same tables with their code, for the rows that tools write.
+    pub(crate) definitions: Vec<Definition>,
     /// Each index, with a table that maintains it.
     pub(crate) indexes: BTreeMap<&'static str, &'static str>,
     pub(crate) thunks: BTreeSet<ThunkId>,
     pub(crate) actions: BTreeSet<&'static str>,
     /// The tables with migrations for which calls wait, each with the names of those.
     pub(crate) migrating: Vec<(&'static str, Vec<&'static str>)>,
+    /// The tables that keep a history.
+    pub(super) histories: Vec<&'static str>,
     pub(super) hash: u64,
 }
 

@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use crate::encoding::{Decode, Encode};
-use crate::limits::{EVALUATION_COST_MAX, QUERY_COST_MAX};
 use crate::transaction::{Abort, ThunkId};
 
 /// Reading the clock would cost a quick function too much, so only one run in so many is timed, and
@@ -89,6 +88,7 @@ impl Figures {
 pub struct Meter {
     function: ThunkId,
     is_query: bool,
+    cost_limit: u64,
     clock: Clock,
     counts: Counts,
 }
@@ -114,11 +114,12 @@ pub struct Timer<'a> {
 }
 
 impl Meter {
-    pub(super) fn new(function: ThunkId, is_query: bool, clock: Clock) -> Self {
+    pub(super) fn new(function: ThunkId, is_query: bool, cost_limit: u64, clock: Clock) -> Self {
         let counts = Counts::default();
         Self {
             function,
             is_query,
+            cost_limit,
             clock,
             counts,
         }
@@ -159,7 +160,7 @@ impl Meter {
 
     #[cold]
     fn on_highest(&self, cost: u64) {
-        let (before, limit) = (self.counts.highest_cost.fetch_max(cost, Relaxed), self.cost_limit());
+        let (before, limit) = (self.counts.highest_cost.fetch_max(cost, Relaxed), self.cost_limit);
         if (before..cost).contains(&(limit / 2)) {
             tracing::warn!(
                 function = &*self.function.name,
@@ -167,14 +168,6 @@ impl Meter {
                 limit,
                 "a function has passed half of its cost limit, beyond which it aborts; make it touch fewer rows"
             );
-        }
-    }
-
-    fn cost_limit(&self) -> u64 {
-        if self.is_query {
-            QUERY_COST_MAX
-        } else {
-            EVALUATION_COST_MAX
         }
     }
 
@@ -200,7 +193,7 @@ impl Meter {
             panics: counts.panics.load(Relaxed),
             time: Duration::from_nanos(counts.nanos.load(Relaxed)),
             highest_cost: counts.highest_cost.load(Relaxed),
-            cost_limit: self.cost_limit(),
+            cost_limit: self.cost_limit,
             subscribers,
         })
     }

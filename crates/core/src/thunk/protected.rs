@@ -1,6 +1,7 @@
 //! The keys that all may read and only Plimsoll writes: its catalog, schedule and restore marker.
 
 use super::job::OWN_PREFIX;
+use crate::key::history::HISTORIES;
 use crate::key::{DELETIONS, INDEXES_PREFIX, Key, KeyRange, TABLES_PREFIX};
 use crate::transaction::ThunkId;
 
@@ -8,13 +9,24 @@ use crate::transaction::ThunkId;
 pub(super) const RESTORING: &str = "plimsoll.restoring";
 
 /// The tables of the catalog.
-const COPIED_TABLES: [&[u8]; 4] = [TABLES_PREFIX, INDEXES_PREFIX, DELETIONS, b"~plimsoll.registered\0"];
+const COPIED_TABLES: [&[u8]; 5] = [
+    TABLES_PREFIX,
+    INDEXES_PREFIX,
+    DELETIONS,
+    HISTORIES,
+    b"~plimsoll.registered\0",
+];
 
 /// Whether every group keeps a copy of this key, since it reads it without a declaration.
 pub fn is_copied(key: &Key) -> bool {
     let key = key.as_bytes();
     let is_of_catalog = || COPIED_TABLES.iter().any(|table| key.starts_with(table));
     key.starts_with(OWN_PREFIX.as_bytes()) && is_of_catalog() || key == RESTORING.as_bytes()
+}
+
+/// The keys of each table of the catalog.
+pub(crate) fn copied_tables() -> impl Iterator<Item = KeyRange> {
+    COPIED_TABLES.iter().map(|table| KeyRange::prefix(Key::new(table)))
 }
 
 /// Whether only Plimsoll's own thunks may write this key, which everybody may read.

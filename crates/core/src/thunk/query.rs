@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::Access;
 use super::build::Build;
+use super::coarse::coarsen;
 use super::cost::Metered;
 use super::invocation::Invocation;
 use super::live::Live;
@@ -20,7 +21,7 @@ use crate::codec::EncodeError;
 use crate::encoding::{Decode, Encode};
 use crate::id::TransactionId;
 use crate::key::{Direction, Key, KeyRange, Value};
-use crate::limits::RECORD_BYTES_MAX;
+use crate::limits::{QUERY_COST_MAX, RECORD_BYTES_MAX};
 use crate::record::{Rules, Seed, Submitted};
 use crate::time::{Hlc, Timestamp};
 use crate::transaction::{Abort, Footprint, ThunkId, Transaction, Versioned};
@@ -35,6 +36,10 @@ const INDEXES: &[u8] = b"~plimsoll.indexes\0";
 pub trait QueryFn: Serialize + DeserializeOwned + 'static {
     /// The name under which it is registered, by the rules of [`Thunk::NAME`].
     const NAME: &'static str;
+
+    /// The bytes that it may touch, which the attribute's `cost_mib` sets.
+    #[doc(hidden)]
+    const __COST_MAX: u64 = QUERY_COST_MAX;
 
     /// What it returns to the caller.
     type Output: Serialize + DeserializeOwned;
@@ -81,12 +86,27 @@ pub fn query_id(name: &str) -> ThunkId {
     }
 }
 
+/// Whether a query with this cost limit is a report, which may read too much to be live.
+pub const fn is_report(cost_max: u64) -> bool {
+    cost_max > QUERY_COST_MAX
+}
+
+/// The text of a query's [`Abort::TooCostly`]. That of the abort itself speaks of a transaction.
+pub fn too_costly(limit: u64) -> String {
+    format!(
+        "the query reads more than its limit of {} MiB; go through the rows with `iter` and raise the limit with \
+         `#[query(cost_mib = ..)]`, or let the table keep a total with `#[row(total(..))]`",
+        limit >> 20
+    )
+}
+
 /// What the result of a query rests on.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct Basis {
     /// The snapshot.
     pub at: Hlc,
-    /// The keys that were read, absent ones too, and the parts of ranges that were passed.
+    /// The keys that were read, absent ones too, and the parts of ranges that were passed. For a
+    /// [report](is_report) it may cover more.
     pub read: Footprint,
     /// From when on the result may differ without a write: `at` if the query has asked for the
     /// time.
@@ -126,6 +146,7 @@ impl<O> Queried<O> {
             is_tentative: false,
             seed,
             repetitions: 0,
+            header: None,
         };
         let basis = RefCell::new(Basis {
             at,
@@ -136,6 +157,7 @@ impl<O> Queried<O> {
         let view = Recorded {
             live: Live { stored, now: at, rules },
             basis,
+            is_report: is_report(cost_max),
         };
         let mut metered = Metered::new(&view, 0);
         metered.limit = cost_max;
@@ -170,6 +192,17 @@ pub fn first_expiry<'a>(found: impl IntoIterator<Item = &'a Versioned>) -> Hlc {
 struct Recorded<'a> {
     live: Live<'a>,
     basis: RefCell<Basis>,
+    is_report: bool,
+}
+
+impl Recorded<'_> {
+    /// Keeps the memory of a report from growing with what it reads.
+    #[inline]
+    fn bound(&self, read: &mut Footprint) {
+        if self.is_report {
+            coarsen(read);
+        }
+    }
 }
 
 impl View for Recorded<'_> {
@@ -180,6 +213,7 @@ impl View for Recorded<'_> {
     fn get(&self, key: &Key) -> Option<Versioned> {
         let (found, mut basis) = (self.live.get(key), self.basis.borrow_mut());
         basis.read.reads.push(key.clone());
+        self.bound(&mut basis.read);
         basis.until = basis.until.min(first_expiry(&found));
         found
     }
@@ -191,6 +225,7 @@ impl View for Recorded<'_> {
             .read
             .ranges
             .push(last.map_or_else(|| range.clone(), |(last, _)| range.through(last, direction)));
+        self.bound(&mut basis.read);
         basis.until = basis.until.min(first_expiry(found.iter().map(|(_, found)| found)));
         found
     }

@@ -30,7 +30,7 @@ use super::access::Access;
 use super::build::Build;
 use super::cost::{Effects, Metered};
 use super::invocation::Invocation;
-use super::job::RESERVED_PREFIX;
+use super::job::{PUT_ROWS, RESERVED_PREFIX};
 use super::live::Live;
 use super::manifest::Manifest;
 use super::meter::{Clock, Meter};
@@ -650,7 +650,9 @@ impl Registry {
     }
 
     pub fn types_of(&self, id: &ThunkId) -> Option<Types> {
-        self.any_code(id).ok().filter(|code| !code.is_internal)?.types()
+        // Clients write typed rows with `PUT` and `PATCH`.
+        let code = self.any_code(id).ok().filter(|_| id.name != PUT_ROWS);
+        code.filter(|code| !code.is_internal)?.types()
     }
 }
 

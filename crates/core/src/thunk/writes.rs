@@ -3,6 +3,8 @@
 //! What a scan costs decides whether a transaction is too costly, so each way of scanning here is
 //! part of the record format: see [`Rules`].
 
+mod sorting;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
@@ -78,10 +80,21 @@ impl Writes {
         std::mem::take(&mut self.entries)
     }
 
+    /// The written keys of `range`, and whether each has a value.
+    pub(super) fn keys_within(&mut self, range: &KeyRange) -> BTreeMap<Key, bool> {
+        if range.is_empty() {
+            return BTreeMap::new();
+        }
+        self.keep_in_order();
+        let written = self.within(range);
+        written.map(|(key, value)| (key.clone(), value.is_some())).collect()
+    }
+
     #[inline]
     fn keep_in_order(&mut self) {
         if let Some(hashed) = self.hashed.take() {
-            (self.entries, self.needs_order) = (hashed.into_iter().collect(), true);
+            self.entries = sorting::into_tree(Vec::from_iter(hashed));
+            self.needs_order = true;
         }
     }
 

@@ -14,13 +14,15 @@ use plimsoll_core::table::Definition;
 use plimsoll_core::table::catalog::{TABLES, TableState};
 use plimsoll_core::thunk::administer::Administer;
 use plimsoll_core::thunk::build::Active;
-use plimsoll_core::thunk::{RESERVED_PREFIX, Registry, Restoring};
+use plimsoll_core::thunk::{Level, RESERVED_PREFIX, Registry, Restoring};
 
 /// The pauses between two looks at the catalog, with and without tables.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 const IDLE_AGAIN: Duration = Duration::from_secs(1);
 /// Any further jobs wait for the end of their backoff.
 const WOKEN_MAX: usize = 256;
+/// The level from which the catalog has the rules of indexes.
+const INDEX_RULES: Level = Level::new(7);
 
 /// What a node has to do next. If that fails, it just asks for the next chore.
 #[derive(Debug)]
@@ -49,6 +51,8 @@ pub struct Upkeep {
     /// How many switches there were when this round began, and when the jobs were last woken.
     switches: u32,
     woken_after: Option<u32>,
+    /// The level of the cluster, once the node has told it.
+    level: Option<Level>,
 }
 
 /// How the last declaration of a table has ended.
@@ -83,6 +87,7 @@ impl Upkeep {
             is_restoring: false,
             switches: 0,
             woken_after: None,
+            level: None,
         }
     }
 
@@ -196,6 +201,22 @@ impl Upkeep {
         } else {
             Declared::RefusedOver(stored)
         };
+    }
+
+    /// Whether the node is to tell the cluster's level before the next chore.
+    pub fn awaits_level(&self) -> bool {
+        matches!(self.stage, Stage::Rest)
+            && self.level.is_none_or(|level| level < INDEX_RULES)
+            && self.registry.tables().any(Definition::has_index_rules)
+    }
+
+    /// Takes that level. An upgrade switches to the new build before it raises the level, so the
+    /// tables must then be declared again for the catalog to get their rules.
+    pub fn on_level(&mut self, level: Level) {
+        let was_below = self.level.replace(level).is_none_or(|before| before < INDEX_RULES);
+        if was_below && level >= INDEX_RULES {
+            self.declared.fill(Declared::Never);
+        }
     }
 
     /// Notes that the failed jobs need nothing more until the next switch.

@@ -10,6 +10,7 @@ use super::status::code::CodeStatus;
 use super::status::health::Health;
 use super::status::replica::{GroupLoad, ReplicaStatus};
 use crate::executor::{self, Changes, ChangesQuery, DryRun, SnapshotError, Status};
+use plimsoll_core::capture::{CaptureRequest, CaptureResponse};
 use plimsoll_core::encoding::{Decode, Encode};
 use plimsoll_core::groups::{GroupMap, GroupSet, Rule};
 use plimsoll_core::id::{GroupId, NodeId, TransactionId};
@@ -122,6 +123,8 @@ pub enum Call {
     Resume([GroupId; 2]),
     /// Add these rules to the map of the groups. Answered by [`Answer::Reply`].
     Place(Vec<Rule>),
+    /// List or capture recent transactions. Answered by [`Answer::Captured`].
+    Capture(Box<CaptureRequest>),
 }
 
 impl Call {
@@ -135,7 +138,7 @@ impl Call {
             Self::Changes(_) | Self::Change(_) | Self::Status(_) | Self::End(_) | Self::Groups | Self::Resume(_) => {
                 false
             }
-            Self::AnnounceWatch | Self::Place(_) => false,
+            Self::AnnounceWatch | Self::Place(_) | Self::Capture(_) => false,
             Self::Silent(_) | Self::Trace(_) | Self::Inspect | Self::Resign | Self::Code | Self::Health => false,
         }
     }
@@ -229,4 +232,6 @@ pub enum Answer {
     Health(Box<Health>),
     /// The groups that own keys, ascending.
     Groups(Vec<GroupLoad>),
+    /// What the replica has of recent transactions.
+    Captured(Box<CaptureResponse>),
 }

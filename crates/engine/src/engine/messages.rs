@@ -13,6 +13,7 @@ use super::state::damage::Condition;
 use super::state::dry_run::DryRunRequest;
 use super::state::trial::Trial;
 use crate::executor::Search;
+use plimsoll_core::capture::{Capture, CaptureRequest, CapturedPanic};
 use plimsoll_core::groups::{Given, Layout};
 use plimsoll_core::handoff::{Batch, SnapshotRequest};
 use plimsoll_core::id::{Epoch, GroupId, NodeId, RequestId, TransactionId};
@@ -371,7 +372,19 @@ pub enum Question<C> {
     },
     /// Read from the disk for a scrub, or for a peer that is catching up.
     Repair(ReaderRepair),
+    /// List or capture recent transactions.
+    Capture {
+        /// What to list or capture.
+        request: Box<CaptureRequest>,
+        /// The caller to answer.
+        caller: C,
+    },
+    /// Capture a transaction that has panicked, and report [`Done::Panicked`].
+    Panic(Box<CapturedPanic>),
 }
+
+/// The function as which all captures count in the pool, so that they take few of its threads.
+const CAPTURE: &str = "plimsoll.capture";
 
 impl<C> Question<C> {
     /// Whose share of the [pool](super::Pool) it takes, and which function it runs, if any.
@@ -379,6 +392,10 @@ impl<C> Question<C> {
         let (request, is_own) = match self {
             Self::DryRun { request, .. } => (request, false),
             Self::Trial(_, trial) => (&trial.request, trial.is_of_engine),
+            Self::Capture { .. } | Self::Panic(_) => {
+                let name = CAPTURE.into();
+                return Some((Owner::Program, ThunkId { name, version: 1 }));
+            }
             _ => return None,
         };
         let owner = match &request.client {
@@ -396,7 +413,14 @@ impl<C> Question<C> {
     /// It runs no function.
     pub fn refused(self, refusal: protocol::Refusal) -> Done<C> {
         match self {
-            Self::DryRun { caller, .. } => Done::Answer(caller, Answer::Reply(protocol::Reply::Refused(refusal))),
+            Self::DryRun { caller, .. } | Self::Capture { caller, .. } => {
+                Done::Answer(caller, Answer::Reply(protocol::Reply::Refused(refusal)))
+            }
+            Self::Panic(call) => Done::Panicked(Box::new(Panic {
+                call: *call,
+                location: None,
+                capture: Err(refusal.to_string()),
+            })),
             Self::Trial(request, mut trial) => {
                 trial.result = Some(Err(refusal));
                 Done::Report(Report::Trial(request, trial))
@@ -419,6 +443,21 @@ pub enum Done<C> {
     Cold(Question<C>),
     /// Store this where an operator can find it.
     Dump(Dump),
+    /// Hand this to a second reader, like [`Effect::Try`]. Nothing depends on it, so a shell that
+    /// keeps no captures drops it.
+    Try(Question<C>),
+    /// Log this, and keep its capture where an operator can find it.
+    Panicked(Box<Panic>),
+}
+
+/// A panic of a thunk that a replica has chosen to report.
+#[derive(Debug)]
+pub struct Panic {
+    pub call: CapturedPanic,
+    /// The place in the source, if the process has a panic hook that tells it.
+    pub location: Option<String>,
+    /// The error says in words why there is none.
+    pub capture: Result<Capture, String>,
 }
 
 /// A report of the worker or the reader to the engine.

@@ -71,8 +71,8 @@ mod tests;
 pub use call::{Answer, Call, Callee, Caller, DryRunResult, Page, RESIGN_PATIENCE, Tried};
 pub use log::writer::{LogWriter, MayBeFull, Synced, Write};
 pub use messages::{
-    Done, Dump, Effect, Input, Pressure, Prices, Question, ReaderRepair, Relayed, RepairReport, Report, RowCheck, Task,
-    Work, WorkerRepair,
+    Done, Dump, Effect, Input, Panic, Pressure, Prices, Question, ReaderRepair, Relayed, RepairReport, Report,
+    RowCheck, Task, Work, WorkerRepair,
 };
 pub use observer::Observer;
 pub use peer::Frame;

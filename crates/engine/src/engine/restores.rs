@@ -1,12 +1,13 @@
-//! What the shells need to keep the marks of a restore from those who may not restore.
+//! What the shells need to keep the marks of a restore, and the history of rows, from those who may
+//! not change them.
 
 use crate::engine::Intent;
 use plimsoll_core::codec::decode_value;
-use plimsoll_core::key::{Key, KeyRange, Value};
+use plimsoll_core::key::{Key, KeyRange, Value, history};
 use plimsoll_core::query::{Query, Scan};
 use plimsoll_core::thunk::administer::Administer;
 use plimsoll_core::thunk::restore::Erase;
-use plimsoll_core::thunk::{Restoring, Thunk, protected};
+use plimsoll_core::thunk::{DeleteRanges, Restoring, Thunk, protected};
 use plimsoll_core::transaction::ThunkId;
 
 /// The value of the marker during an import. It only pauses jobs.
@@ -52,9 +53,22 @@ pub fn marking(thunk: &ThunkId, arguments: &Value) -> Option<Marking> {
     }
 }
 
+/// Whether a call erases the history of rows, or writes entries that no change has caused.
+#[inline]
+pub fn rewrites_history(thunk: &ThunkId, arguments: &Value) -> bool {
+    match &*thunk.name {
+        DeleteRanges::NAME => {
+            decode_value(arguments).is_ok_and(|DeleteRanges { ranges }| ranges.iter().any(history::overlaps))
+        }
+        Administer::NAME => matches!(decode_value(arguments), Ok(Administer::LoadHistory(_))),
+        _ => false,
+    }
+}
+
 /// A read that finds nothing if the database is empty enough for a restore.
 pub fn any_data() -> Query {
-    let ranges = protected::unprotected(&KeyRange::from(Key::default()).of_users());
+    let mut ranges = protected::unprotected(&KeyRange::from(Key::default()).of_users());
+    ranges.push(history::all_entries());
     Query {
         keys: Vec::new(),
         ranges: ranges.into_iter().map(|range| Scan::forward(range, 1)).collect(),

@@ -437,6 +437,7 @@ impl<C: Caller> Engine<C> {
                 step.answer(caller, Answer::Groups(self.inspection().loads()));
             }
             Call::Place(rules) => self.on_place(step, caller, rules),
+            Call::Capture(request) => step.emit(Effect::Try(Question::Capture { request, caller })),
             Call::Groups => step.answer(caller, Answer::Groups(self.inspection().loads())),
             Call::Trace(id) => step.answer(caller, Answer::Traced(self.meters.traces.find(id))),
             Call::Inspect => step.answer(caller, Answer::Inspected(Box::new(self.inspection().status(now)))),
@@ -526,7 +527,7 @@ impl<C: Caller> Engine<C> {
         if let Some(proposals) = self.deploys.tend(&mut self.cx, own, now, step.effects) {
             match proposals.switch {
                 Some(SwitchStep::Place(sets)) => self.place(step, Waiting::Rules, sets),
-                Some(SwitchStep::Submit(switch)) => self.submit(step, Waiting::Switch, switch),
+                Some(SwitchStep::Submit(switch)) => self.submit(step, Waiting::Switch, *switch),
                 None => {}
             }
             if let Some(change) = proposals.voiding {

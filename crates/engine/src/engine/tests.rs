@@ -141,7 +141,7 @@ impl<S: ReplicaState> Replica<S> {
                 Done::Report(report) => reports.push(Input::Report(report)),
                 Done::Answer(caller, answer) => self.answers.push((caller, answer)),
                 Done::Ask(question) => reports.extend(self.ask(question)),
-                Done::Cold(_) | Done::Dump(_) => panic!("{done:?}"),
+                Done::Cold(_) | Done::Dump(_) | Done::Try(_) | Done::Panicked(_) => panic!("{done:?}"),
             }
         }
         reports

@@ -141,6 +141,12 @@ impl Journal {
         self.inherited(at).is_some()
     }
 
+    /// No result from an earlier process or another replica lies above this.
+    pub(crate) fn inherited_upto(&self) -> Hlc {
+        let upto = |shared: &Arc<Shared>| Hlc::from_bits(shared.inherited_upto.load(Ordering::Relaxed));
+        self.0.as_ref().map_or(Hlc::ZERO, upto)
+    }
+
     /// How many bytes of results it had when it was opened; `None` if some were damaged.
     pub(crate) fn sound_bytes(&self) -> Option<u64> {
         lock(&self.0.as_ref()?.files).sound_bytes

@@ -146,7 +146,7 @@ fn check_target(target: TransactionId, by: TransactionId, at: Hlc) -> Result<Tra
 }
 
 /// The id that a transaction of [`Resolve`] names.
-pub(super) fn target_of(transaction: &Transaction) -> Result<TransactionId, Abort> {
+pub(crate) fn target_of(transaction: &Transaction) -> Result<TransactionId, Abort> {
     codec::decode_value::<Resolve>(&transaction.call.arguments)
         .map(|resolve| resolve.target)
         .map_err(|error| Abort::Malformed(format!("arguments: {error}")))

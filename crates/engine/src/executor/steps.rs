@@ -417,6 +417,11 @@ impl<V: Versions> SerialExecutor<V> {
         })
     }
 
+    /// Whether its id alone decides a record, which then changes nothing.
+    pub(crate) fn is_repeated(&self, at: Timestamp, transaction: &Transaction) -> bool {
+        self.compute_repeated(at, transaction).is_some()
+    }
+
     /// Returns the result of a record if its id alone decides it.
     pub(super) fn compute_repeated(&self, at: Timestamp, transaction: &Transaction) -> Option<Computed> {
         let id = transaction.id;

@@ -14,14 +14,14 @@ use std::sync::Arc;
 
 use crate::executor::{Known, Status};
 use plimsoll_core::id::{NodeId, TransactionId};
-use plimsoll_core::limits::DIGEST_INTERVAL;
+use plimsoll_core::limits::VERSION_RETENTION;
 use plimsoll_core::thunk::RESERVED_PREFIX;
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::Transaction;
 use plimsoll_core::transaction::{Record, ThunkId};
 use plimsoll_protocol::{Batch, Divergence};
 
-/// Bytes of records that are kept for a dump.
+/// Bytes of records that are kept for a dump, and for captures.
 const RECENT_BYTES_MAX: usize = 8 << 20;
 
 /// Records that are kept for a dump.
@@ -30,10 +30,6 @@ const RECENT_RECORDS_MAX: usize = 65_536;
 /// What a kept record takes in memory beside its weight: its fields, its placement, the smallest
 /// allocations for its keys, and its entry here. For a small record that is most of its memory.
 const RECORD_OVERHEAD_BYTES: usize = 384;
-
-/// Digest intervals for which records are kept. Rows with digests travel with every frame, so a
-/// replica hears from a majority in far less time.
-const RECENT_INTERVALS: u32 = 16;
 
 /// Bytes of a dump. For the rest, the dump only says how many transactions there are.
 const DUMP_BYTES_MAX: usize = 4 << 20;
@@ -82,7 +78,9 @@ impl Recent {
         }
         let bytes_max = RECENT_BYTES_MAX / self.share.replicas;
         let memory_bytes_max = self.share.memory_bytes / self.share.replicas;
-        let oldest = upto.minus(DIGEST_INTERVAL * RECENT_INTERVALS);
+        // A capture needs the versions below its record. A dump needs far less time, since rows
+        // with digests travel with every frame.
+        let oldest = upto.minus(VERSION_RETENTION);
         while let Some((timestamp, _, weight)) = self.records.front()
             && (timestamp.hlc < oldest
                 || self.bytes > bytes_max
@@ -92,6 +90,24 @@ impl Recent {
             self.bytes -= weight;
             self.records.pop_front();
         }
+    }
+
+    /// Forgets all records, because a snapshot has replaced the state.
+    pub(crate) fn clear(&mut self) {
+        self.records.clear();
+        self.bytes = 0;
+    }
+
+    pub(crate) fn at(&self, at: Timestamp) -> Option<Arc<Record>> {
+        let index = self.records.binary_search_by_key(&at, |(at, ..)| *at).ok()?;
+        Some(Arc::clone(&self.records[index].1))
+    }
+
+    /// The last `count` records below a timestamp, descending.
+    pub(crate) fn last_below(&self, below: Timestamp, count: usize) -> Vec<(Timestamp, Arc<Record>)> {
+        let end = self.records.partition_point(|(at, ..)| *at < below);
+        let records = self.records.range(..end).rev().take(count);
+        records.map(|(at, record, _)| (*at, Arc::clone(record))).collect()
     }
 
     /// The dump of a replica that found itself different. It has the digest of the replica and that

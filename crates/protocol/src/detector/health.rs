@@ -1,4 +1,5 @@
 //! The one verdict on a node's health. Every choice of whom to ask, wait for or readmit follows it.
+//! Only the removal of a coordinator has further reasons, such as a stream that stands still.
 //!
 //! It is only advice: a wrong verdict costs time, and no rule of safety depends on it.
 

@@ -506,6 +506,24 @@ fn after_a_restart_a_member_must_be_heard_before_it_is_wanted_back() {
     assert_eq!(next.wish(&without, false, at(4), &profile), nodes(&[1, 2, 3, 4, 5]));
 }
 
+#[test]
+fn a_suspended_node_leaves_the_return_of_another_to_the_coordinators() {
+    let (all, profile) = (membership(&[1, 2, 3, 4, 5]), Profile::lan());
+    let wish_after_rest = |coordinators: &[u32]| {
+        let without = membership(coordinators);
+        let mut detector = Watcher::new(node(1), &all, at(0)).succeed(&all, &without, at(0));
+        (0..20_000).step_by(10).find_map(|time| {
+            for peer in 2..=5 {
+                detector.on_heard(node(peer), at(time), &profile);
+                detector.on_moved(node(peer), hlc(time + 1), Duration::ZERO, at(time));
+            }
+            detector.wish(&without, false, at(time), &profile)
+        })
+    };
+    assert_eq!(wish_after_rest(&[1, 2, 3, 4]), nodes(&[1, 2, 3, 4, 5]));
+    assert_eq!(wish_after_rest(&[2, 3, 4]), None);
+}
+
 /// The detectors of node 1 for the root group and for another group. Nodes 1 and 2 are the fronts,
 /// and nodes 1, 4 and 5 the members of that group.
 fn of_process(coordinators: &[u32]) -> (Watcher, Detector, Membership) {

@@ -106,7 +106,7 @@ impl Placing {
         let (Some(phase), Ok(rows)) = (attempt.reading.take(), found) else {
             return;
         };
-        let has_rows = |range: &&KeyRange| !rows.within(range).is_empty();
+        let has_rows = |range: &&KeyRange| with_history(range).iter().any(|part| !rows.within(part).is_empty());
         let used = attempt.ranges().find(has_rows).cloned();
         attempt.found_empty = used.is_none().then_some(phase);
         attempt.used = attempt.used.take().or(used);
@@ -266,7 +266,8 @@ impl Step<'_> {
         let checks_early = self.host.mapped.is_planted(GroupBug::ChecksEarly) && attempt.found_empty.is_some();
         if attempt.found_empty != Some(phase) && !checks_early {
             if attempt.reading.replace(phase) != Some(phase) {
-                let scans = attempt.ranges().map(|range| Scan::forward(range.clone(), 1));
+                let ranges = attempt.ranges().flat_map(with_history);
+                let scans = ranges.map(|range| Scan::forward(range, 1));
                 let query = Query {
                     keys: Vec::new(),
                     ranges: scans.collect(),
@@ -294,6 +295,12 @@ impl Step<'_> {
         };
         Some(LateRules { placed, closed })
     }
+}
+
+/// The entries of a history lie with their rows, and outlive them. A rule that gave the rows
+/// another owner would leave those behind.
+fn with_history(rows: &KeyRange) -> [KeyRange; 2] {
+    [rows.clone(), plimsoll_core::key::history::entries_of(rows)]
 }
 
 /// A range in words.

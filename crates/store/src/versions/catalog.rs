@@ -10,6 +10,7 @@ use ahash::RandomState;
 use indexmap::IndexMap;
 
 use plimsoll_core::groups::keys::original_bytes;
+use plimsoll_core::key::history::HISTORIES;
 use plimsoll_core::key::{DELETIONS, INDEXES_PREFIX, Key, RESERVATIONS, TABLES_PREFIX};
 use plimsoll_core::time::Timestamp;
 use plimsoll_core::transaction::Versioned;
@@ -25,9 +26,12 @@ pub(super) struct CatalogRows {
     rows: Mutex<Rows>,
     /// All snapshots from this one on see the same rows.
     since: Option<Timestamp>,
-    /// Whether the row of unfinished deletions is known to be absent, as it nearly always is.
-    has_no_deletions: AtomicBool,
+    /// Whether each of [`READ_BY_WRITES`] is known to be absent, as it mostly is.
+    are_absent: [AtomicBool; 2],
 }
+
+/// The rows that every write reads: the unfinished deletions, and the tables with history.
+const READ_BY_WRITES: [&[u8]; 2] = [DELETIONS, HISTORIES];
 
 /// Whether this is the key of such a list, or of a group's copy of one.
 #[inline(always)]
@@ -38,7 +42,11 @@ pub(super) fn is_listed(key: &Key) -> bool {
 
 fn is_of_list(key: &Key) -> bool {
     let bytes = original_bytes(key).unwrap_or(key.as_bytes());
-    bytes.starts_with(INDEXES_PREFIX) || bytes == RESERVATIONS || bytes == DELETIONS || bytes.starts_with(TABLES_PREFIX)
+    bytes.starts_with(INDEXES_PREFIX)
+        || bytes == RESERVATIONS
+        || bytes == DELETIONS
+        || bytes == HISTORIES
+        || bytes.starts_with(TABLES_PREFIX)
 }
 
 impl CatalogRows {
@@ -48,10 +56,16 @@ impl CatalogRows {
         is_listed(key) && Some(at) >= self.since
     }
 
-    /// Whether `key` is the row of unfinished deletions, which every write reads, and is absent.
+    /// Whether `key` is one of the rows that every write reads, and is absent.
     #[inline(always)]
     pub(super) fn is_absent(&self, key: &Key, at: Timestamp) -> bool {
-        key.as_bytes() == DELETIONS && self.has_no_deletions.load(Ordering::Relaxed) && Some(at) >= self.since
+        self.absence_of(key).is_some_and(|flag| flag.load(Ordering::Relaxed)) && Some(at) >= self.since
+    }
+
+    #[inline(always)]
+    fn absence_of(&self, key: &Key) -> Option<&AtomicBool> {
+        let position = READ_BY_WRITES.iter().position(|row| key.as_bytes() == *row)?;
+        Some(&self.are_absent[position])
     }
 
     #[inline]
@@ -67,8 +81,8 @@ impl CatalogRows {
 
     /// Keeps the result of a read that has not failed.
     pub(super) fn keep(&self, key: &Key, found: Option<Versioned>) {
-        if key.as_bytes() == DELETIONS && found.is_none() {
-            self.has_no_deletions.store(true, Ordering::Relaxed);
+        if let Some(flag) = self.absence_of(key).filter(|_| found.is_none()) {
+            flag.store(true, Ordering::Relaxed);
         }
         let mut rows = self.rows();
         if rows.len() == ROWS_MAX {
@@ -81,14 +95,16 @@ impl CatalogRows {
     pub(super) fn forget_row(&mut self, key: &Key, at: Timestamp) {
         self.since = self.since.max(Some(at));
         self.rows().swap_remove(key);
-        *self.has_no_deletions.get_mut() &= key.as_bytes() != DELETIONS;
+        if let Some(flag) = self.absence_of(key) {
+            flag.store(false, Ordering::Relaxed);
+        }
     }
 
     /// Forgets all rows, because any of them may have changed up to `at`.
     pub(super) fn forget(&mut self, at: Option<Timestamp>) {
         self.since = self.since.max(at);
         self.rows().clear();
-        *self.has_no_deletions.get_mut() = false;
+        self.are_absent = Default::default();
     }
 
     fn rows(&self) -> MutexGuard<'_, Rows> {

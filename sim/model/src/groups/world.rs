@@ -418,6 +418,7 @@ impl World {
             Done::Answer(client, answer) => self.carry_out(node, Effect::Answer(client, answer)),
             Done::Ask(question) => self.carry_out(node, Effect::Ask(question)),
             Done::Cold(_) => unreachable!("no read waits for a disk"),
+            Done::Try(_) | Done::Panicked(_) => Ok(()),
             Done::Dump(_) if !self.edited.is_empty() => Ok(()),
             Done::Dump(dump) => Check::Agreement.fail(format!("the digest of {node} differs: {}", dump.text)),
         })

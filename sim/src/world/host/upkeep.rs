@@ -64,6 +64,9 @@ impl Host {
                 partition: None,
             })
         };
+        if keeper.upkeep.awaits_level() {
+            keeper.upkeep.on_level(running.engine.level());
+        }
         let chore = keeper.upkeep.next(rollout.active.as_deref(), |_| false);
         keeper.is_declaring = matches!(chore, Chore::Declare(..));
         let call = match chore {

@@ -307,6 +307,8 @@ impl Host {
             }
             Done::Cold(question) => self.ask_cold(question, outside),
             Done::Dump(dump) => self.dump = Some(dump.text),
+            // Simulated nodes keep no captures of panics.
+            Done::Try(_) | Done::Panicked(_) => {}
         }
     }
 

@@ -183,8 +183,8 @@ where
     Answer: Future<Output = Result<Bytes, RequestError>> + Send + 'static,
 {
     if let Request::NodeStatus(query) = request {
-        let ask = |part| (part, send(encode(&OldRequest::for_part(part))));
-        return assemble_status(query, query.parts().map(ask).collect()).boxed();
+        let ask = |part| Some((part, send(encode(&OldRequest::for_part(part)?))));
+        return assemble_status(query, query.parts().filter_map(ask).collect()).boxed();
     }
     let callee = match &request {
         Request::Call(CallRequest {
@@ -251,6 +251,7 @@ fn merged(status: NodeStatus, more: NodeStatus) -> NodeStatus {
         uptime: status.uptime.or(more.uptime),
         long_runs: status.long_runs.or(more.long_runs),
         figures: status.figures.or(more.figures),
+        panics: status.panics.or(more.panics),
         replica_error: status.replica_error.or(more.replica_error),
     }
 }
@@ -328,6 +329,8 @@ impl OldRequest {
     fn of(request: Request) -> Option<Self> {
         Some(match request {
             Request::NodeStatus(_) | Request::AdmitsEarlierNodes | Request::Acquaintances => return None,
+            Request::Capture(_) => return None,
+            Request::Lease(_) => return None,
             Request::Call(call) => Self::of_call(call),
             Request::Read { mode, query, quorum } => Self::Read(mode, query).in_attempt(quorum),
             Request::Change(change) => Self::Change(change),
@@ -366,7 +369,7 @@ impl OldRequest {
             (ArgumentForm::Named, _) => None,
         };
         let client = match call.origin {
-            CallOrigin::Direct => None,
+            CallOrigin::Direct | CallOrigin::RelayedFor(_) => None,
             CallOrigin::Relayed { client } => client,
         };
         let typed = Typed {
@@ -394,8 +397,9 @@ impl OldRequest {
         }
     }
 
-    fn for_part(part: Part) -> Self {
-        match part {
+    /// `None` for a part that 0.5.0 does not have.
+    fn for_part(part: Part) -> Option<Self> {
+        Some(match part {
             Part::Replica => Self::Inspect,
             Part::Health => Self::Health,
             Part::Code => Self::Code,
@@ -406,7 +410,8 @@ impl OldRequest {
             Part::Uptime => Self::Uptime,
             Part::LongRuns => Self::LongRuns,
             Part::Figures => Self::Figures,
-        }
+            Part::Panics => return None,
+        })
     }
 }
 
@@ -456,7 +461,10 @@ impl From<Response> for OldResponse {
             }
             Response::Written(Written::Unknown) => Self::Written(None),
             Response::WatchAnnounced => Self::Changes(Ok(Changes::none(announcement::query().after))),
-            Response::AdmitsEarlierNodes(_) | Response::Acquaintances(_) => {
+            Response::AdmitsEarlierNodes(_)
+            | Response::Acquaintances(_)
+            | Response::Leased(_)
+            | Response::Captured(_) => {
                 unreachable!("no request of 0.5.0 has this response")
             }
             Response::Tried(tried) => Self::Tried(tried.map(|(at, run)| (at, run.map(OldDryRun::from)))),

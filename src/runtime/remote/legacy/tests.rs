@@ -13,7 +13,7 @@ use plimsoll_engine::engine::DryRunResult;
 /// The id 9, version 1 of the thunk `t`, and two bytes of arguments.
 const CALL: &[u8] = &[9, 1, b't', 1, 2, 0xa, 0xb];
 
-/// The request for each of [`Part::ALL`].
+/// The request for each of [`Part::ALL`] that 0.5.0 has.
 const STATUS_REQUESTS: [u8; 10] = [4, 13, 11, 17, 14, 20, 21, 26, 27, 29];
 
 fn client() -> Caller {
@@ -157,6 +157,19 @@ fn each_request_for_status_asks_for_its_part_with_the_roles_that_it_had() {
     }
     let all = Request::NodeStatus(StatusQuery::of(&Part::ALL));
     assert!(!is_allowed(Role::Node, &all));
+}
+
+#[test]
+fn a_node_of_the_release_before_is_asked_nothing_about_captures() {
+    let capture = Request::Capture(Box::new(plimsoll_core::capture::CaptureRequest::Panics));
+    for request in [capture, Request::status_part(Part::Panics)] {
+        let mut sent = Vec::new();
+        drop(exchange(request, |bytes| {
+            sent.push(bytes);
+            pending()
+        }));
+        assert!(sent.is_empty(), "{sent:?}");
+    }
 }
 
 #[test]

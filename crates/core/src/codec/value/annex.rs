@@ -10,6 +10,7 @@
 use super::counted::{is_same_name, push_counted, push_counted_with, take_counted};
 use super::details::Details;
 use super::dialect::is_exact;
+use super::scalar::Fields;
 use crate::encoding::text_of;
 use crate::key::{Key, Value, with_buffer};
 use crate::limits::TABLE_NAME_BYTES_MAX;
@@ -20,6 +21,8 @@ const MARKER: [u8; 8] = *b"\xffrow:v1\xff";
 
 const EXPIRES: u8 = 1;
 const HAS_LINKS: u8 = 2;
+/// The rules that the catalog declares yield none of the row's entries.
+const LISTS_ALL: u8 = 4;
 
 /// In place of the length, says that the length is in the four bytes before.
 const LONG: u8 = u8::MAX;
@@ -33,6 +36,7 @@ pub struct Annexed<'a> {
     pub key_type: &'a [u8],
     /// From when on no reader sees it.
     pub expiry: Option<Hlc>,
+    flags: u8,
     links: &'a [u8],
     pub(super) description: &'a [u8],
 }
@@ -58,6 +62,7 @@ impl<'a> Annexed<'a> {
             plain,
             key_type,
             expiry,
+            flags: *flags,
             links,
             description: rest,
         })
@@ -69,12 +74,14 @@ impl<'a> Annexed<'a> {
             plain,
             key_type,
             expiry: None,
+            flags: 0,
             links: &[],
             description,
         }
     }
 
-    /// For a row the keys of its index entries, and for an index entry the key of its row.
+    /// For a row the index entries and shares of totals that it lists, and for an index entry the
+    /// key of its row.
     pub fn links(&self) -> impl Iterator<Item = Key> + use<'a> {
         self.link_bytes().map(Key::new)
     }
@@ -88,6 +95,26 @@ impl<'a> Annexed<'a> {
     #[inline]
     pub(crate) fn has_links(&self) -> bool {
         self.link_bytes().next().is_some()
+    }
+
+    /// Whether a row has no entries but those that it lists.
+    #[inline]
+    pub(crate) fn lists_all(&self) -> bool {
+        self.flags & LISTS_ALL != 0
+    }
+
+    /// The same row, which says that or not.
+    pub(crate) fn listing_all(self, lists_all: bool) -> Value {
+        let flags = if lists_all { LISTS_ALL } else { 0 };
+        Annexed { flags, ..self }.assemble(self.link_bytes(), self.details())
+    }
+
+    #[inline]
+    pub(crate) fn fields(&self) -> Fields<'a> {
+        Fields {
+            plain: self.plain,
+            description: self.description,
+        }
     }
 
     /// Level 3 knows no details, and no program of that level has a table with a version.
@@ -161,6 +188,7 @@ impl<'a> Annexed<'a> {
                 details.inspect(|details| details.append_to(bytes));
             };
             append_annex(bytes, key_type, self.expiry, links, self.description);
+            bytes[self.plain.len()] |= self.flags & LISTS_ALL;
             Value::new(bytes)
         })
     }

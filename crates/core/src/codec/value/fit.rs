@@ -38,8 +38,11 @@ impl Fit {
             names,
             widths,
             is_opaque,
+            has_decimal,
             ..
         } = survey;
+        // The fit decides which type reads a stored row, so it must stay as each release had it.
+        let is_opaque = is_opaque || has_decimal;
         let Names {
             unknown: mut ignored,
             absent: mut defaulted,

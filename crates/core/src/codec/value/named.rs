@@ -49,6 +49,8 @@ pub(crate) struct Survey {
     pub(crate) is_uneven: bool,
     /// Whether the type has buffered a part, of which it may drop fields unseen.
     pub(crate) is_opaque: bool,
+    /// Whether it has a decimal, which asks what comes next like such a part, but hides nothing.
+    pub(super) has_decimal: bool,
     /// See [`Details::widths`].
     pub(super) widths: usize,
     /// `None` unless they were [asked for](Unknown::Survey).
@@ -295,7 +297,11 @@ impl<'de> Deserializer<'de> for &mut NamedReader<'de> {
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
-        self.survey.is_opaque = true;
+        if std::any::type_name::<V::Value>() == "rust_decimal::decimal::Decimal" {
+            self.survey.has_decimal = true;
+        } else {
+            self.survey.is_opaque = true;
+        }
         self.visit(visitor)
     }
 

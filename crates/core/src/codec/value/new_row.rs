@@ -3,6 +3,7 @@
 use super::super::EncodeError;
 use super::annex::{Annexed, append_annex, push_links};
 use super::parsed::Draft;
+use super::scalar::Fields;
 use super::shortcuts::takes_shortcuts;
 use crate::key::Value;
 use crate::limits::VALUE_BYTES_MAX;
@@ -60,6 +61,18 @@ impl<'k> NewRow<'k> {
         match &self.form {
             Form::Drafted(..) => true,
             Form::Stored(value) => Annexed::of(value.as_bytes()).is_some(),
+        }
+    }
+
+    /// Returns `None` for a row without an annex.
+    #[inline]
+    pub(crate) fn fields(&self) -> Option<Fields<'_>> {
+        match &self.form {
+            Form::Drafted(Draft { writer }, _) => Some(Fields {
+                plain: writer.written.bytes(),
+                description: &writer.description.bytes,
+            }),
+            Form::Stored(value) => Some(Annexed::of(value.as_bytes())?.fields()),
         }
     }
 

@@ -4,7 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use super::restore;
 use crate::codec::{annex_at, decode_value};
-use crate::key::{Key, Value};
+use crate::key::{Key, Value, history};
+use crate::record::Rules;
+use crate::table::{catalog, name_in, removal};
 use crate::thunk::action_queue::ActionId;
 use crate::thunk::job::{self, JobId};
 use crate::thunk::{Evaluation, Thunk};
@@ -28,6 +30,9 @@ pub enum Administer {
     Fence(Value),
     /// Loads any keys, for the restore that holds this fence.
     Restore(Value, Vec<(Key, Option<Value>)>),
+    /// Writes the history in an export, and the rows of tables that have one. From level 7, and a
+    /// client must be an administrator.
+    LoadHistory(Vec<(Key, Value)>),
 }
 
 impl Thunk for Administer {
@@ -37,8 +42,13 @@ impl Thunk for Administer {
     type Output = u64;
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<u64, Abort> {
+        if matches!(self, Self::LoadHistory(_)) && evaluation.rules < Rules::Level7 {
+            // A node of the release before cannot decode these arguments, and aborts in this way.
+            let why = "a history needs level 7; finish the upgrade of all members first";
+            return Err(Abort::Malformed(why.to_owned()));
+        }
         evaluation.check_open("changes the catalog or the schedule")?;
-        if evaluation.is_confined() && matches!(self, Self::Load(_) | Self::Restore(..)) {
+        if evaluation.is_confined() && matches!(self, Self::Load(_) | Self::Restore(..) | Self::LoadHistory(_)) {
             // It could make up a job, which would run outside its scope.
             let why = "a client with a scope of keys cannot load the catalog or the schedule";
             return Err(Abort::Refused(why.to_owned()));
@@ -48,8 +58,21 @@ impl Thunk for Administer {
         }
         match self {
             Self::Fence(fence) => restore::begin(evaluation, fence).map(|()| 1),
-            Self::Load(entries) | Self::Restore(_, entries) => count(entries, |(key, value)| {
+            Self::Load(entries) => count(entries, |(key, value)| {
+                if history::contains(key) && evaluation.rules >= Rules::Level7 {
+                    let why = "the input has a history of rows, which only the `import` of an administrator writes";
+                    return Err(Abort::Refused(why.to_owned()));
+                }
                 load(evaluation, key, value.as_ref()).map(|()| true)
+            }),
+            // The backup has the entries of its rows.
+            Self::Restore(_, entries) => evaluation.without_history(|evaluation| {
+                count(entries, |(key, value)| {
+                    load(evaluation, key, value.as_ref()).map(|()| true)
+                })
+            }),
+            Self::LoadHistory(entries) => count(entries, |(key, value)| {
+                evaluation.import_with_history(key, value).map(|()| true)
             }),
             Self::Wake(jobs) => count(jobs, |id| evaluation.retry(*id, false)),
             Self::Retry(jobs) => count(jobs, |id| {
@@ -94,7 +117,16 @@ fn delete_row(evaluation: &mut Evaluation<'_>, row: &Key) -> Result<bool, Abort>
     let Some(value) = evaluation.get(row)? else {
         return Ok(false);
     };
-    for key in annex_at(row, &value).iter().flat_map(|annexed| annexed.links()) {
+    let table = name_in(row.as_bytes());
+    let maintained = table.and_then(|table| catalog::stored_indexes(evaluation, table));
+    match (&maintained, table) {
+        (Some(maintained), _) => removal::release(evaluation, maintained, row, &value)?,
+        (None, Some(name)) => removal::check_not_total(evaluation, name)?,
+        (None, None) => {}
+    }
+    let maintained = maintained.unwrap_or_default();
+    let entries = annex_at(row, &value).map(|annex| maintained.rules().entries_of(row, &annex));
+    for key in entries.unwrap_or_default() {
         let entry = evaluation.get(&key)?.unwrap_or_default();
         match annex_at(&key, &entry).filter(|entry| entry.links().any(|owner| owner == *row)) {
             // Only rows have a version.

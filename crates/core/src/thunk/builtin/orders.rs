@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::codec::{decode_plain, has_expired, plain_value};
-use crate::key::{Key, KeyRange, SYSTEM_PREFIX, Value};
+use crate::key::{Key, KeyRange, SYSTEM_PREFIX, Value, history};
 use crate::thunk::{Evaluation, Thunk, expiry, protected};
 use crate::transaction::{Abort, Footprint, ThunkId};
 
@@ -68,6 +68,7 @@ impl Thunk for DeleteRanges {
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
         let ranges = self.footprint().ranges;
         evaluation.check_range_deletion(&ranges)?;
+        evaluation.mark_range_deletion(&ranges)?;
         evaluation.put(&DeleteRange::key(), plain_value(&ranges))
     }
 }
@@ -121,7 +122,8 @@ impl Thunk for Collect {
         for key in self.keys.iter().filter(|key| !key.is_system()) {
             let stored = evaluation.with_expired(|evaluation| evaluation.peek(key));
             if stored.is_some_and(|stored| has_expired(&stored, now)) {
-                evaluation.delete_in_table(key)?;
+                let is_entry = history::row_in(key).is_some();
+                evaluation.with_privilege(is_entry, |evaluation| evaluation.delete_in_table(key))?;
             }
         }
         evaluation.put(&Self::key(), Value::new(self.upto.as_bytes()))

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::orders::{DeleteRanges, Order, Restoring};
 use crate::groups::keys;
 use crate::id::GroupId;
-use crate::key::{Key, KeyRange, Value};
+use crate::key::{Key, KeyRange, Value, history};
 use crate::thunk::protected::{self, RESTORING};
 use crate::thunk::{Direction, Evaluation, Thunk};
 use crate::transaction::{Abort, Footprint};
@@ -49,7 +49,12 @@ pub fn is_data<'a>(mut keys: impl Iterator<Item = &'a Key>, mut ranges: impl Ite
 pub(crate) fn begin(evaluation: &mut Evaluation<'_>, fence: &Value) -> Result<(), Abort> {
     let marker = Key::from(RESTORING);
     if !evaluation.get(&marker)?.is_some_and(|found| is_fence(&found)) {
-        for range in protected::unprotected(&KeyRange::from(Key::default()).of_users()) {
+        let mut data = protected::unprotected(&KeyRange::from(Key::default()).of_users());
+        if evaluation.has_histories() {
+            // The restore would erase the history of rows that have been deleted.
+            data.push(history::all_entries());
+        }
+        for range in data {
             if !evaluation.scan(&range, 1, Direction::Forward)?.is_empty() {
                 return Err(Abort::Refused(
                     "the database is not empty; restore into a new one".to_owned(),

@@ -210,7 +210,7 @@ impl Expected {
     }
 
     /// Refuses unless `key` holds what is expected.
-    pub(super) fn require(&self, evaluation: &mut Evaluation<'_>, key: &Key) -> Result<(), Abort> {
+    pub(crate) fn require(&self, evaluation: &mut Evaluation<'_>, key: &Key) -> Result<(), Abort> {
         let Some(found) = self.other_than(evaluation, key)? else {
             return Ok(());
         };

@@ -2,7 +2,9 @@
 
 use super::{Evaluation, system_key};
 use crate::codec::takes_shortcuts;
+use crate::key::KeyRange;
 use crate::limits::KEY_BYTES_MAX;
+use crate::record::Rules;
 use crate::thunk::access::{Access, Touch};
 use crate::transaction::Abort;
 
@@ -42,6 +44,10 @@ impl Evaluation<'_> {
                 return Err(self.fail(Abort::Malformed(text)));
             }
             Access::Reading => true,
+            // A scope with Plimsoll's own tables must not show the earlier rows of all others.
+            Access::Within(ranges, _) if self.rules >= Rules::Level7 && touch.is_of_history() => {
+                ranges.iter().any(KeyRange::is_everything)
+            }
             Access::Within(ranges, _) => is_bookkeeping || touch.is_within(ranges),
             Access::Noted(found) => {
                 if !touch.is_declared_by(found) {

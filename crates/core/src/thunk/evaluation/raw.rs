@@ -2,11 +2,15 @@
 //!
 //! A row and its index entries must change together, which only the table's own code ensures. The
 //! catalog decides, and never a node's registry, so all replicas agree whatever their programs.
+//! Records below level 7 are kept only from tables with rules, which no log of theirs has met.
+
+use std::rc::Rc;
 
 use super::Evaluation;
 use crate::key::{Key, KeyRange};
 use crate::record::Rules;
-use crate::table::catalog::{self, INDEXES, IndexState};
+use crate::table::catalog::{self, INDEXES, Maintained};
+use crate::table::references::referrers;
 use crate::table::{name_in, range_of};
 use crate::transaction::Abort;
 
@@ -24,7 +28,7 @@ pub(super) enum Writer {
 impl Evaluation<'_> {
     /// Fails if the catalog has a table that this write would bypass.
     pub(super) fn check_raw_write(&mut self, writer: Writer, key: &Key) -> Result<(), Abort> {
-        if self.rules < Rules::Level7 || self.is_privileged {
+        if self.is_privileged {
             return Ok(());
         }
         let Some(name) = name_in(key.as_bytes()) else {
@@ -45,19 +49,19 @@ impl Evaluation<'_> {
     }
 
     fn why_not_raw(&self, writer: Writer, name: &str) -> Option<String> {
+        if catalog::stored_indexes(self, name).is_some_and(|maintained| self.is_bound_by(&maintained)) {
+            return Some(format!(
+                "which would bypass the indexes of table {name}; use that table's `put` or `delete` in a thunk"
+            ));
+        }
         if !catalog::is_registered(self, name) {
-            let mut indexed = self.indexed_tables();
+            let mut indexed = self.indexed_tables().filter(|(_, indexes)| self.is_bound_by(indexes));
             let (table, _) = indexed.find(|(_, indexes)| indexes.iter().any(|index| index.name == name))?;
             return Some(format!(
                 "which belongs to the index {name}; write the rows of table {table} instead"
             ));
         }
-        if self.catalog(&INDEXES.key(name)).is_some() {
-            return Some(format!(
-                "which would bypass the indexes of table {name}; use that table's `put` or `delete` in a thunk"
-            ));
-        }
-        if writer == Writer::Encoding {
+        if writer == Writer::Encoding && self.rules >= Rules::Level7 {
             return Some(format!(
                 "which belongs to table {name}, with `put_as`; use that table's `put`, which stores the row's version"
             ));
@@ -65,16 +69,35 @@ impl Evaluation<'_> {
         None
     }
 
+    fn is_bound_by(&self, maintained: &Maintained) -> bool {
+        self.rules >= Rules::Level7 || maintained.has_rules()
+    }
+
     /// Fails unless `ranges` have all or nothing of each indexed table together with its indexes.
-    /// A table that leaves the catalog with them is exempt, since it may share an index.
+    /// A table that leaves the catalog with them is exempt, since it may share an index. A parent
+    /// goes only together with its children, since no group can see whether there are any.
     pub(in crate::thunk) fn check_range_deletion(&mut self, ranges: &[KeyRange]) -> Result<(), Abort> {
-        if self.rules < Rules::Level7 {
-            return Ok(());
-        }
         let is_touched = |part: &KeyRange| ranges.iter().any(|range| !range.within(part).is_empty());
         let is_covered = |part: &KeyRange| ranges.iter().any(|range| range.covers(part));
+        let drops = |table: &str| ranges.iter().any(|range| range.contains(&INDEXES.key(table)));
         for (table, indexes) in self.indexed_tables() {
-            let is_dropped = ranges.iter().any(|range| range.contains(&INDEXES.key(&table)));
+            if !self.is_bound_by(&indexes) {
+                continue;
+            }
+            let is_dropped = drops(&table);
+            let stays = |child: &str| !drops(child) && (is_dropped || !is_covered(&range_of(child)));
+            if (is_dropped || is_touched(&range_of(&table)))
+                && let Some(referrer) = referrers(self, indexes.rules(), &table)
+                    .iter()
+                    .find(|one| stays(&one.child))
+            {
+                let text = format!(
+                    "table {} refers to table {table}, so no range of that can be deleted; use `delete_later` or \
+                     `clear_table`, which check each row, and remove the reference before you drop the table",
+                    referrer.child
+                );
+                return Err(self.fail(Abort::Malformed(text)));
+            }
             let names = indexes.iter().map(|index| &index.name).chain([&table]);
             let parts = Vec::from_iter(names.map(|name| range_of(name)));
             if !is_dropped && parts.iter().any(is_touched) && !parts.iter().all(is_covered) {
@@ -89,8 +112,8 @@ impl Evaluation<'_> {
     }
 
     /// Each table that has indexes in the catalog, with those.
-    pub(crate) fn indexed_tables(&self) -> impl Iterator<Item = (String, Vec<IndexState>)> + use<> {
+    pub(crate) fn indexed_tables(&self) -> impl Iterator<Item = (String, Rc<Maintained>)> + use<> {
         let rows = self.view.view.scan_catalog(&INDEXES.all()).into_iter();
-        rows.filter_map(|(key, row)| INDEXES.decode_row(&key, &row.value).ok())
+        rows.filter_map(|(key, row)| Some((INDEXES.decode_key(&key).ok()?, catalog::decode_indexes(&row.value)?)))
     }
 }

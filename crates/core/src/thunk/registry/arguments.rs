@@ -133,7 +133,13 @@ impl Registry {
         self.rewritten(thunk, |own| own.by_name(arguments))
     }
 
-    /// The other way round; `None` if this program cannot read them.
+    /// The same for an output, which may come from another build.
+    pub(crate) fn output_by_name(&self, thunk: &ThunkId, output: &Value) -> Option<Value> {
+        let code = self.find(thunk)?;
+        catch(|| code.output_by_name(output)).ok()?
+    }
+
+    /// Arguments by position again; `None` if this program cannot read them.
     pub fn by_position(&self, thunk: &ThunkId, named: &Value) -> Option<Value> {
         self.rewritten(thunk, |_| self.any_code(thunk).ok()?.encoded_again(named))
     }

@@ -10,7 +10,8 @@ use serde::de::DeserializeOwned;
 use super::arguments::Arguments;
 use crate::codec::{self, AnyRow, DecodeError, EncodeError};
 use crate::key::Value;
-use crate::limits::{OUTPUT_BYTES_MAX, RECORD_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::limits::{EVALUATION_COST_MAX, OUTPUT_BYTES_MAX, RECORD_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::thunk::running::Running;
 use crate::thunk::schema::probe::{Probed, probed};
 use crate::thunk::{Evaluation, Partitions, Thunk};
 use crate::transaction::{Abort, Footprint};
@@ -31,6 +32,11 @@ pub(in crate::thunk) trait Code: Send + Sync {
     /// Whether only thunks, jobs and actions may call it.
     fn is_internal(&self) -> bool {
         false
+    }
+
+    /// The bytes that one run may touch.
+    fn cost_max(&self) -> u64 {
+        EVALUATION_COST_MAX
     }
 
     /// The type of the thunk, if it has one of its own.
@@ -61,6 +67,10 @@ pub(in crate::thunk) trait Code: Send + Sync {
     fn arguments_into(&self, arguments: &Value, into: &mut dyn erased_serde::Serializer) -> Result<(), String>;
     /// Writes the output. The error says what is wrong with it.
     fn output_into(&self, output: &Value, into: &mut dyn erased_serde::Serializer) -> Result<(), String>;
+    /// An output as this type reads it, with the names of its fields and variants.
+    fn output_by_name(&self, _: &Value) -> Option<Value> {
+        None
+    }
     /// Encodes an output. The error says what is wrong with it.
     fn output_from(&self, from: &mut dyn erased_serde::Deserializer<'_>) -> Result<Value, String>;
 }
@@ -70,6 +80,7 @@ pub(super) struct CodeOf<T> {
     arguments: Option<Box<dyn Arguments>>,
     /// Whether this is a query whose output [always reads back](codec::call::always_reads_back).
     pub(super) has_safe_output: bool,
+    pub(super) cost_max: u64,
     code: PhantomData<fn() -> T>,
 }
 
@@ -78,6 +89,7 @@ impl<T> CodeOf<T> {
         Self {
             arguments,
             has_safe_output: false,
+            cost_max: EVALUATION_COST_MAX,
             code: PhantomData,
         }
     }
@@ -90,6 +102,10 @@ impl<T: Thunk> Code for CodeOf<T> {
 
     fn body_hash(&self) -> Option<u64> {
         T::BODY_HASH
+    }
+
+    fn cost_max(&self) -> u64 {
+        self.cost_max
     }
 
     fn thunk_type(&self) -> Option<TypeId> {
@@ -125,6 +141,7 @@ impl<T: Thunk> Code for CodeOf<T> {
     }
 
     fn evaluate(&self, arguments: &Value, evaluation: &mut Evaluation<'_>) -> Result<Value, Abort> {
+        let _running = mark_running(T::NAME, evaluation);
         let thunk = codec::decode_strictly::<T>(arguments).map_err(malformed_arguments)?;
         encode_output(
             &thunk.evaluate(evaluation)?,
@@ -147,9 +164,22 @@ impl<T: Thunk> Code for CodeOf<T> {
         decoded_into::<T::Output>(output, into)
     }
 
+    fn output_by_name(&self, output: &Value) -> Option<Value> {
+        codec::call::by_name(&codec::call::decode_output::<T::Output>(output).ok()?)
+    }
+
     fn output_from(&self, from: &mut dyn erased_serde::Deserializer<'_>) -> Result<Value, String> {
         encoded_from::<T::Output>(from)
     }
+}
+
+/// A query has no id.
+#[inline]
+fn mark_running(thunk: &'static str, evaluation: &Evaluation<'_>) -> Option<Running> {
+    if evaluation.is_query() {
+        return None;
+    }
+    Some(Running::begin(thunk, evaluation.id()))
 }
 
 fn malformed_arguments(error: DecodeError) -> Abort {

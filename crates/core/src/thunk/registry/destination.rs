@@ -68,6 +68,7 @@ impl Registry {
             is_marked: false,
             seed: Some(&Seed([0; 16])),
             repetitions: 0,
+            header: None,
         };
         // The probe finds every key outside the group, so the first access returns an error. A
         // thunk may unwrap that.

@@ -10,7 +10,7 @@ use super::{Code, RESERVED_PREFIX, Registry};
 use crate::thunk::Evaluation;
 use crate::thunk::coldness::Coldness;
 use crate::thunk::cost::Effects;
-use crate::thunk::job::{ACTION_PREFIX, MAINTENANCE_PREFIX};
+use crate::thunk::job::{MAINTENANCE_PREFIX, wraps_program};
 use crate::thunk::meter::{Clock, Figures, Meter};
 use crate::transaction::ThunkId;
 
@@ -27,7 +27,7 @@ impl Owner {
     fn of(id: &ThunkId) -> Self {
         if id.name.starts_with(MAINTENANCE_PREFIX) {
             Self::Table
-        } else if id.name.starts_with(ACTION_PREFIX) || !id.name.starts_with(RESERVED_PREFIX) {
+        } else if wraps_program(id) || !id.name.starts_with(RESERVED_PREFIX) {
             Self::Program
         } else {
             Self::Plimsoll
@@ -55,7 +55,7 @@ pub(in crate::thunk) struct Function {
 impl Function {
     pub(super) fn new(id: &ThunkId, is_query: bool, code: Arc<dyn Code>, clock: Option<Clock>) -> Self {
         let clock = clock.filter(|_| !id.name.starts_with(RESERVED_PREFIX));
-        let meter = clock.map(|clock| Arc::new(Meter::new(id.clone(), is_query, clock)));
+        let meter = clock.map(|clock| Arc::new(Meter::new(id.clone(), is_query, code.cost_max(), clock)));
         Self {
             is_internal: code.is_internal(),
             code,

@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use super::{Code, CodeOf, Function, RESERVED_PREFIX, Registry, RegistryError, arguments, check_name};
 use crate::codec::call::always_reads_back;
-use crate::limits::QUERY_COST_MAX;
 use crate::thunk::Evaluation;
 use crate::thunk::meter::Meter;
-use crate::thunk::query::{AsThunk, Queried, QueryFn, query_id};
+use crate::thunk::query::{AsThunk, Queried, QueryFn, is_report, query_id};
 use crate::thunk::unwind::catch;
 use crate::thunk::view::View;
 use crate::time::Hlc;
@@ -22,6 +21,7 @@ impl Registry {
     pub fn query<Q: QueryFn>(&mut self) -> Result<&mut Self, RegistryError> {
         let mut code = CodeOf::<AsThunk<Q>>::new(Some(arguments::of::<AsThunk<Q>>()));
         code.has_safe_output = catch(always_reads_back::<Q::Output>) == Ok(true);
+        code.cost_max = Q::__COST_MAX;
         self.add_query(Q::NAME, Arc::new(code))
     }
 
@@ -51,6 +51,11 @@ impl Registry {
         self.queries.contains_key(id)
     }
 
+    /// Whether this is a query with a raised cost limit.
+    pub fn is_report(&self, id: &ThunkId) -> bool {
+        self.queries.get(id).is_some_and(|code| is_report(code.cost_max()))
+    }
+
     /// Runs the call of a query. Returns `None` if that is not registered.
     pub fn run_query(&self, transaction: &Transaction, snapshot: (Hlc, &dyn View)) -> Option<Queried> {
         let (call, seed) = (&transaction.call, transaction.header.seed.as_deref());
@@ -59,7 +64,7 @@ impl Registry {
         let _timer = code.meter.as_deref().and_then(Meter::start);
         let (run, cost) = code
             .coldness
-            .observe(|| Queried::run((&call.thunk, self.program(), seed), snapshot, QUERY_COST_MAX, run));
+            .observe(|| Queried::run((&call.thunk, self.program(), seed), snapshot, code.cost_max(), run));
         if let Some(meter) = code.meter.as_ref().filter(|_| !snapshot.1.is_abandoned()) {
             meter.count(run.result.as_ref().err(), cost);
         }

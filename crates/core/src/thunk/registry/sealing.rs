@@ -20,12 +20,15 @@ impl Registry {
             .maintained()
             .flat_map(|table| table.indexes().into_iter().map(|index| (index, table.table())));
         let migrating = self.tables().map(|table| (table.name(), table.awaited_migrations()));
+        let with_history = self.tables().filter(|table| table.has_history());
         self.manifest = Some(Arc::new(Manifest {
             tables,
+            definitions: self.tables().cloned().collect(),
             indexes: indexes.collect(),
             thunks: self.ids().cloned().collect(),
             actions: self.actions.keys().copied().collect(),
             migrating: migrating.filter(|(_, names)| !names.is_empty()).collect(),
+            histories: Vec::from_iter(with_history.map(|table| table.name())),
             hash: xxh3_64(plain_value(&Vec::from_iter(self.ids())).as_bytes()),
         }));
     }

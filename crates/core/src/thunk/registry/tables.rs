@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::{Code, Registry, RegistryError};
 use crate::codec::{DecodeError, inexactly};
 use crate::key::{KeyRange, Value};
+use crate::table::put_rows::PutRows;
 use crate::thunk::Evaluation;
 use crate::transaction::{Abort, Footprint, ThunkId};
 
@@ -31,6 +32,7 @@ impl Registry {
             let table = table.table();
             return Err(RegistryError::Table { table, why });
         }
+        self.add_put_rows()?;
         for (thunk, is_former) in table.thunks().into_iter().zip([true, false]) {
             let table = Arc::clone(&table);
             self.add_code(thunk, Arc::new(Maintaining { table, is_former }))?;
@@ -44,6 +46,15 @@ impl Registry {
         let shared: Arc<[_]> = pairs.iter().copied().filter(is_shared).collect();
         self.shared_indexes = (!shared.is_empty()).then_some(shared);
         Ok(self)
+    }
+
+    /// Adds the thunk that writes typed rows, unless it is there. It runs the program's code, so it
+    /// comes with the first table. A tool without tables needs it to submit it.
+    pub fn add_put_rows(&mut self) -> Result<&mut Self, RegistryError> {
+        if self.contains(&ThunkId::of::<PutRows>()) {
+            return Ok(self);
+        }
+        self.add::<PutRows>()
     }
 
     /// Leaves a registered table to `owner`, whose index it is. Its thunks stay, because a log of

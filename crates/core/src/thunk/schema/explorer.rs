@@ -179,7 +179,7 @@ impl Walk<'_> {
 
     fn is_text(&self, key: &Type) -> bool {
         let Type::Named(index) = key else {
-            return matches!(key, Type::Text | Type::Char);
+            return matches!(key, Type::Text | Type::Char | Type::Notated(_));
         };
         matches!(&self.all.named[*index].body, Type::Enum(all) if all.iter().all(|(_, content)| content.is_none()))
     }

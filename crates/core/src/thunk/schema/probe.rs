@@ -16,6 +16,7 @@ use uuid::Uuid;
 
 use super::types::Type;
 use crate::codec::Datum;
+use crate::codec::notation::Notation;
 use crate::key::Value;
 use crate::thunk::unwind::catch;
 use crate::time::Hlc;
@@ -194,6 +195,16 @@ impl Probe {
         self.choose(&TEXTS)
     }
 
+    /// The text for a visitor with this name, which makes a `visited`. It has `asked` for something
+    /// else unless that is a date, a time or a decimal.
+    fn text_for(&mut self, visitor: &str, visited: &str, asked: Found) -> Result<&'static str, Stop> {
+        let Some(notation) = Notation::of_visitor(visitor, visited) else {
+            return self.text(asked);
+        };
+        self.step(Found::Plain(Type::Notated(notation)))?;
+        Ok(notation.example())
+    }
+
     fn fields<'de, V: Visitor<'de>>(
         &mut self,
         name: Option<TypeName>,
@@ -288,7 +299,7 @@ impl<'de> Deserializer<'de> for &mut Probe {
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
         let found = self.uuid_or(Found::Plain(Type::Text), type_name::<V::Value>());
-        visitor.visit_str(self.text(found)?)
+        visitor.visit_str(self.text_for(type_name::<V>(), type_name::<V::Value>(), found)?)
     }
 
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
@@ -300,7 +311,8 @@ impl<'de> Deserializer<'de> for &mut Probe {
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Stop> {
-        visitor.visit_str(self.text(self_describing(type_name::<V::Value>(), self.type_name))?)
+        let found = self_describing(type_name::<V::Value>(), self.type_name);
+        visitor.visit_str(self.text_for(type_name::<V>(), type_name::<V::Value>(), found)?)
     }
 
     fn deserialize_unit_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, Stop> {

@@ -1,5 +1,7 @@
 //! Types as JSON shows them.
 
+use crate::codec::notation::Notation;
+
 /// The JSON values of a Rust type.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Type {
@@ -22,6 +24,8 @@ pub enum Type {
     Char,
     /// A UUID as a string. Only generated clients have it, because they convert stored bytes.
     Uuid,
+    /// A date, a time or a decimal as a string.
+    Notated(Notation),
     /// A string, or `{"hex": ...}`.
     Bytes,
     /// An `Hlc` as an integer of 64 bits.

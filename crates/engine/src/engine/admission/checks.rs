@@ -7,10 +7,12 @@ use crate::engine::call::Call;
 use crate::engine::context::Context;
 use crate::engine::legacy::homes::is_by_id;
 use crate::engine::state::snapshot::is_of_data;
+use plimsoll_core::capture::CaptureRequest;
+use plimsoll_core::id::GroupId;
 use plimsoll_core::limits::ID_AHEAD_MAX;
 use plimsoll_core::thunk::Resolve;
 use plimsoll_core::thunk::job::MAINTENANCE_PREFIX;
-use plimsoll_core::time::Now;
+use plimsoll_core::time::{Hlc, Now};
 use plimsoll_core::transaction::Transaction;
 use plimsoll_protocol::{ReadMode, Refusal};
 
@@ -53,12 +55,32 @@ pub(crate) fn check<C>(
             cx.host.check_answers(now.monotonic)?;
             cx.root.check_serves()
         }
+        Call::Capture(request) => {
+            // A replica that may have diverged would explain a call by rows that it never saw.
+            cx.host.check_answers(now.monotonic)?;
+            cx.root.check_serves()?;
+            match **request {
+                CaptureRequest::Read { below, group, .. } if !has_applied(cx, group, below.hlc) => {
+                    Err(Refusal::Behind { node: cx.id() })
+                }
+                _ => Ok(()),
+            }
+        }
         Call::End(_) => {
             cx.host.check_answers(now.monotonic)?;
             cx.root.check_answers(now.monotonic)
         }
         _ => Ok(()),
     }
+}
+
+/// Whether a replica here has applied all records of a group up to `at`. A client may name any
+/// group.
+fn has_applied(cx: &Context, group: GroupId, at: Hlc) -> bool {
+    if !cx.host.is_divided {
+        return cx.root.evaluated() >= at;
+    }
+    cx.host.nodes().any(|(held, _)| held == group) && cx.host.has_applied(group, at)
 }
 
 /// Whether this node cannot tell the home of a call yet. An id from the future needs none, since

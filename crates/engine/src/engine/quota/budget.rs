@@ -13,6 +13,8 @@ use plimsoll_core::limits::{
 /// About what a process takes without any data. It comes out of the cache's share.
 const PROGRAM_BYTES: usize = 32 << 20;
 
+const EXCHANGES_BYTES_MAX: usize = 4 << 20;
+
 /// How much memory one replica may take. The default has no bound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget(usize);
@@ -78,6 +80,11 @@ impl Budget {
         (self.0 / 64).min(REMEMBERED_BYTES_MAX)
     }
 
+    /// What other groups have given for the last evaluated records, for captures.
+    pub(crate) fn exchanges_bytes(self) -> usize {
+        (self.0 / 128).min(EXCHANGES_BYTES_MAX)
+    }
+
     /// What other groups have given for records that are not evaluated yet.
     pub(crate) fn received_bytes(self) -> usize {
         (self.0 / 16).clamp(PAGE_BYTES_MAX, CONTRIBUTIONS_WAITING_BYTES_MAX)
@@ -106,8 +113,8 @@ impl Budget {
         self.0 / 16
     }
 
-    /// Evaluated records that are kept for the dump of a divergence. Only simulations have budgets
-    /// below the minimum, and they need their dumps.
+    /// Evaluated records that are kept for captures and for the dump of a divergence. Only
+    /// simulations have budgets below the minimum, and they need their dumps.
     pub(crate) fn dump_bytes(self) -> usize {
         self.0.max(MEMORY_BYTES_MIN) / 64
     }

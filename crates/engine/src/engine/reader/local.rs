@@ -123,6 +123,10 @@ impl<S: ReplicaState> AnyState for Shared<S> {
     }
 
     fn lease(&self, at: Hlc) -> Option<Result<Vec<Lease>, SnapshotError>> {
+        // A process that lacks some groups never publishes a bound, but serves those that it has.
+        if self.published().bound().is_none() && !self.is_partial() {
+            return Some(Err(SnapshotError::Failed));
+        }
         Self::lease(self, at)
     }
 }
@@ -209,7 +213,7 @@ impl LocalReader {
     ///
     /// The snapshot is no longer kept, or the replica does not serve.
     pub fn lease(&self, at: Hlc) -> Option<Result<Vec<Lease>, SnapshotError>> {
-        match self.published.bound().and(self.state.upgrade()) {
+        match self.state.upgrade() {
             Some(state) => state.lease(at),
             None => Some(Err(SnapshotError::Failed)),
         }

@@ -17,9 +17,10 @@ pub(super) mod watches;
 use std::sync::Arc;
 
 use super::call::{Answer, Caller, DryRunResult, Tried};
-use super::messages::{DiskRead, Done, Question, RepairEvent, Report};
+use super::messages::{DiskRead, Done, Panic, Question, RepairEvent, Report};
 use super::quota::ledger::{AnswerLedger, HeldBytes};
 use super::quota::share::ClientShare;
+use super::state::captures::RecentCalls;
 use super::state::pages::{part_of, refused};
 use super::state::pieces::Pieces;
 use super::state::shared::Shared;
@@ -29,9 +30,10 @@ use crate::executor::{Changes, Pager, Place, SnapshotError};
 use crate::replica::ReplicaState;
 use inquiry::Inquiries;
 use pages::Pages;
+use plimsoll_core::capture::{CaptureRequest, CaptureResponse};
 use plimsoll_core::id::{GroupId, NodeId};
 use plimsoll_core::limits::ENTRY_BYTES;
-use plimsoll_core::thunk::Registry;
+use plimsoll_core::thunk::{Registry, running};
 use plimsoll_core::time::Hlc;
 use plimsoll_core::transaction::Outcome;
 use plimsoll_protocol::host::News;
@@ -161,6 +163,21 @@ impl<S: ReplicaState, C: Caller> Reader<S, C> {
                 }
             }
             Question::Repair(read) => done.push(Done::Report(Report::repair(self.read_disk(read.0)))),
+            Question::Capture { caller, .. } if caller.is_gone() => {}
+            Question::Capture { request, caller } => {
+                let response = self.answer_about_calls(&self.registry, &request);
+                done.push(Done::Answer(caller, Answer::Captured(Box::new(response))));
+            }
+            Question::Panic(call) => {
+                // A dry run on this thread may have left one.
+                running::take_panic_location();
+                let capture = self.recent_calls(&self.registry).capture(call.timestamp);
+                done.push(Done::Panicked(Box::new(Panic {
+                    call: *call,
+                    location: running::take_panic_location(),
+                    capture,
+                })));
+            }
             Question::Load(registry) => self.registry = registry,
         }
         if self.has_begun() && !will_go_on {
@@ -185,6 +202,16 @@ impl<S: ReplicaState, C: Caller> Reader<S, C> {
             twin.run(Question::GoOn, done)?;
         }
         Ok(())
+    }
+
+    /// Answers a [`Question::Capture`] with the code in `registry`.
+    pub fn answer_about_calls(&self, registry: &Registry, request: &CaptureRequest) -> CaptureResponse {
+        self.recent_calls(registry).answer(request)
+    }
+
+    fn recent_calls<'a>(&'a self, registry: &'a Registry) -> RecentCalls<'a, S> {
+        let root = &self.shared;
+        RecentCalls { root, registry }
     }
 
     fn read_disk(&mut self, read: DiskRead) -> RepairEvent {

@@ -82,9 +82,9 @@ impl<C: Caller> GroupInquiries<C> {
             Inquiry::Changes(query) if layout.next_change_above(query.after.timestamp.hlc.prev()).is_some() => {
                 map.all()
             }
-            Inquiry::Changes(query) if !query.range.of_users().is_empty() => {
-                caller.sifted_groups(map).unwrap_or_else(|| map.owners(&query.range))
-            }
+            Inquiry::Changes(query) if !query.range.of_users().is_empty() => caller
+                .sifted_groups(map)
+                .unwrap_or_else(|| map.scanned_by(&query.range)),
             // No group owns a range without keys, but the place of its watch must move on all the
             // same.
             Inquiry::Changes(_) => map.all(),

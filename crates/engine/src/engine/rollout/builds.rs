@@ -93,7 +93,7 @@ enum Rules {
 pub(crate) enum SwitchStep {
     /// Add these sets of rules, before anything is written in their ranges.
     Place(Vec<Vec<Rule>>),
-    Submit(Transaction),
+    Submit(Box<Transaction>),
 }
 
 impl Builds {
@@ -297,7 +297,7 @@ impl Builds {
         let id = cx.own_id(seed.as_flattened(), now);
         let call = Submitted::bare(build::switch(), plain_value(&active));
         let footprint = Footprint::new().write(Active::key());
-        Some(SwitchStep::Submit(Transaction::new(id, call, footprint)))
+        Some(SwitchStep::Submit(Box::new(Transaction::new(id, call, footprint))))
     }
 
     /// Tells the live members that have not applied the last switch of it.

@@ -57,6 +57,7 @@ impl View for Confined<'_> {
         // A scan may name a wider range, if it reaches its limit before it leaves the scope.
         let allowed = Vec::from_iter(scope.keys.iter().cloned().map(KeyRange::prefix));
         let part = range.split_by(&allowed, direction);
+        let part = part.filter(|(part, _)| scope.has_range(part));
         let found = part.map(|(part, _)| self.whole.scan(&part, portion, direction));
         found.filter(|found| portion.is_filled_by(found)).unwrap_or_else(|| {
             let what = || format!("all keys of a range that begins at {}", range.start());

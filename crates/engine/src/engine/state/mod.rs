@@ -1,6 +1,7 @@
 //! What the threads of a replica share: its versions, the batches that are out for evaluation, and
 //! the ways to read them.
 
+pub(crate) mod captures;
 pub mod confined;
 pub(crate) mod damage;
 pub(crate) mod dry_run;

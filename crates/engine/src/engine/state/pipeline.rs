@@ -6,6 +6,7 @@
 //! let in. If a record waits for another group, the worker turns to the other lanes, and then to
 //! later records. It does not matter for the result which thread evaluates a record, and when.
 
+mod exchanges;
 mod lane;
 mod prefetch;
 mod task;
@@ -21,7 +22,7 @@ use super::damage::Damage;
 use super::speculation::Speculation;
 use super::sync::{Condvar, Mutex, MutexGuard};
 use crate::engine::quota::budget::Budget;
-use crate::executor::{BatchRun, Case, Computed, Journal, Output, Partners, Release, Schedule, Turn};
+use crate::executor::{BatchRun, Case, Computed, Exchange, Journal, Output, Partners, Release, Schedule, Turn};
 use crate::replica::Notes;
 use lane::{Halt, Lane, Stamped, count_of};
 use plimsoll_core::groups::{Given, Layout};
@@ -30,7 +31,7 @@ use plimsoll_core::id::{GroupId, NodeId};
 use plimsoll_core::query::Query;
 use plimsoll_core::thunk::Registry;
 use plimsoll_core::time::{Hlc, Timestamp};
-use plimsoll_core::transaction::{Record, Settlement, Transaction};
+use plimsoll_core::transaction::{Outcome, Record, Settlement, Transaction};
 use plimsoll_protocol::host::News;
 
 /// If a record takes more processor time than this, it is worth the effort to evaluate some records
@@ -57,6 +58,8 @@ pub struct Pipeline {
     journal: Journal,
     /// The node of this process, once it has a worker.
     pub(crate) node: Option<NodeId>,
+    /// Earlier processes may have run the records up to here.
+    pub(crate) inherited_upto: Hlc,
     pub(crate) damage: Damage,
     pub(crate) disk_threads: OnceLock<DiskThreads>,
 }
@@ -146,6 +149,7 @@ impl Pipeline {
         Self {
             line: Mutex::new(line),
             journal: notes.journal().clone(),
+            inherited_upto: notes.suspected_upto().max(notes.journal().inherited_upto()),
             notes: Mutex::new(notes),
             ..Self::default()
         }
@@ -293,6 +297,24 @@ impl Pipeline {
 
     pub(crate) fn ask_partners<T>(&self, group: GroupId, ask: impl FnOnce(&Partners) -> T) -> T {
         ask(self.line().lane(group).partners.as_ref().expect("it has partners"))
+    }
+
+    /// What other groups have given for a record that `group` has run, while that is kept.
+    pub(crate) fn exchange(&self, group: GroupId, at: Timestamp) -> Option<Exchange> {
+        self.line().lanes.get(&group)?.exchanges.find(at).cloned()
+    }
+
+    /// The outcomes of all such records.
+    pub(crate) fn exchanged_outcomes(&self, group: GroupId) -> BTreeMap<Timestamp, Outcome> {
+        let line = self.line();
+        let exchanges = line
+            .lanes
+            .get(&group)
+            .into_iter()
+            .flat_map(|lane| lane.exchanges.iter());
+        let outcomes = Vec::from_iter(exchanges.map(|exchange| (exchange.at, exchange.outcome.clone())));
+        drop(line);
+        outcomes.into_iter().collect()
     }
 
     /// What the worker can do now. It waits for helpers that go ahead, so as to report their
@@ -662,7 +684,11 @@ impl Line {
     }
 
     /// Ends an attempt, and gives its contribution to the replicas here that need it.
-    fn conclude(&mut self, (group, at): (GroupId, Timestamp), case: Case, result: Option<&Computed>) {
+    fn conclude(&mut self, (group, at): (GroupId, Timestamp), mut case: Case, result: Option<&Computed>) {
+        if let Some(exchange) = result.and_then(|result| case.take_exchange(result)) {
+            let bytes_max = self.budget.exchanges_bytes();
+            self.lane(group).exchanges.keep(exchange, bytes_max);
+        }
         let (bytes_max, lane) = (self.budget.remembered_bytes(), self.lane(group));
         let partners = lane.partners.as_mut().expect("they have made the case");
         let (is_outdated, foretold, gift) = (

@@ -12,7 +12,7 @@ use super::published::Published;
 use super::sync::{AtomicU8, Ordering, RwLock, RwLockReadGuard, RwLockWriteGuard, spin_loop};
 use crate::engine::quota::ledger::AnswerLedger;
 use crate::executor::{Known, Lease, SnapshotError, Status};
-use crate::replica::ReplicaState;
+use crate::replica::{Recent, ReplicaState};
 use plimsoll_core::groups::Layout;
 use plimsoll_core::id::{GroupId, TransactionId};
 use plimsoll_core::key::{Key, KeyRange};
@@ -35,6 +35,8 @@ pub(crate) struct Shared<S> {
     published: Arc<Published>,
     /// The batches that are handed out for evaluation.
     pipeline: Arc<Pipeline>,
+    /// The records that were evaluated last, for dumps and captures.
+    recent: Mutex<Recent>,
     /// Set if this is the state of a root group.
     groups: OnceLock<Groups<S>>,
 }
@@ -86,6 +88,7 @@ impl<S> Shared<S> {
             table_sizes: Arc::default(),
             published: Published::new(),
             pipeline,
+            recent: Mutex::default(),
             groups: OnceLock::new(),
         })
     }
@@ -146,6 +149,13 @@ impl<S> Shared<S> {
     /// The bound up to which the state may be read without a question to the node.
     pub(crate) fn published(&self) -> &Arc<Published> {
         &self.published
+    }
+
+    /// The records that were evaluated last. The worker needs this lock at the end of each batch,
+    /// and may take it before that of the state, but never after.
+    pub(crate) fn recent(&self) -> MutexGuard<'_, Recent> {
+        // Each change is one step.
+        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// How much of the disk each table takes. The worker notes it, and the engine reports it.
@@ -235,11 +245,12 @@ impl<S: ReplicaState> Shared<S> {
     /// The worker collects versions while it holds the state alone. So it either sees a lease, or
     /// the lease is refused.
     pub(crate) fn lease(&self, at: Hlc) -> Option<Result<Vec<Lease>, SnapshotError>> {
-        let owners = self
-            .owners(&KeyRange::from(Key::default()))
-            .unwrap_or_else(|| vec![self]);
         let lease = |owner: &Self| Some(owner.read_at_once()?.executor().lease(at));
-        owners.into_iter().map(lease).collect()
+        let Some(groups) = self.groups.get() else {
+            return [self].into_iter().map(lease).collect();
+        };
+        let held = Vec::from_iter(groups.held().values().cloned());
+        held.iter().map(|owner| lease(owner)).collect()
     }
 
     /// Has those of these keys fetched that are in this process, see [`Versions::expect`].

@@ -224,6 +224,16 @@ struct Run<'a, S> {
 }
 
 impl<S: ReplicaState> Run<'_, S> {
+    /// Only a trial that advises needs all that was read. Any other just wants a group that it has
+    /// read, and may be a report over millions of rows.
+    fn note(&self, add: impl FnOnce(&mut Footprint)) {
+        const ENOUGH: usize = 1_024;
+        let mut read = self.read.borrow_mut();
+        if self.trial.advises_at.is_some() || read.reads.len() + read.ranges.len() < ENOUGH {
+            add(&mut read);
+        }
+    }
+
     /// Reads a group in this process. If that fails the rows are fetched, which finds the cause.
     fn read_here<T>(&self, group: GroupId, read: impl FnOnce(&Snapshot<'_, S>) -> T) -> Option<T> {
         let ((_, bound), state) = self.trial.here.get(&group).zip(self.shared.group(group))?;
@@ -266,16 +276,15 @@ impl<S: ReplicaState> View for Run<'_, S> {
         if self.map.is_shared(key) {
             return self.get(&copy_of(self.trial.near, key));
         }
-        self.read
-            .borrow_mut()
-            .reads
-            .extend((!key.is_system()).then(|| key.clone()));
+        if !key.is_system() {
+            self.note(|read| read.reads.push(key.clone()));
+        }
         let found = self.read_here(self.map.owner(key), |own| own.get(key).filter(|_| is_readable(key)));
         found.unwrap_or_else(|| self.trial.get(key))
     }
 
     fn scan(&self, range: &KeyRange, portion: Portion, direction: Direction) -> Vec<(Key, Versioned)> {
-        self.read.borrow_mut().ranges.push(range.of_users());
+        self.note(|read| read.ranges.push(range.of_users()));
         let found = self.scan_here(range, portion, direction);
         found.unwrap_or_else(|| self.trial.scan(range, portion, direction))
     }

@@ -8,11 +8,19 @@
 //!
 //! The writes of a record that another group runs are not known here yet. After one of those, the
 //! chain goes on only with records that the schedule has found to depend on nothing unfinished.
+//!
+//! Without groups, the chain also passes over records that need no held result: repetitions, and
+//! built-in thunks, which every replica runs in their turn. No result in the chain depends on what
+//! such a thunk does, so it may still be skipped alone.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+mod passed;
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use self::passed::Passed;
 use crate::engine::state::shared::Shared;
 use crate::engine::state::snapshot::Snapshot;
 use crate::executor::{Case, Decision, Journal, Release, SerialExecutor, Source, lacking, merged};
@@ -23,7 +31,7 @@ use plimsoll_core::record::Trust;
 use plimsoll_core::thunk::{Effects, Portion, View, restore};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Record, Transaction, Versioned};
-use plimsoll_store::History;
+use plimsoll_store::{History, Versions};
 
 /// What a held result takes in memory besides its keys and values.
 const LINK_BYTES: usize = 256;
@@ -32,11 +40,13 @@ const LINK_BYTES: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct Held {
     chain: VecDeque<Link>,
-    ids: BTreeSet<TransactionId>,
+    /// The record of the chain that gives each id its outcome.
+    ids: BTreeMap<TransactionId, Timestamp>,
     /// The last write to each key, if this node's build runs the chain.
     written: BTreeMap<Key, (Timestamp, Option<Value>)>,
     /// The last record that may change more than `written` shows, unless it is applied.
     opaque: Option<Timestamp>,
+    passed: Passed,
     bytes: usize,
 }
 
@@ -57,8 +67,12 @@ impl Held {
     /// Forgets the records below `turn`, which are applied.
     pub(super) fn pass_below(&mut self, turn: Timestamp) {
         self.opaque.take_if(|at| *at < turn);
+        self.passed.forget_below(turn);
         while let Some(link) = self.chain.pop_front_if(|link| link.at < turn) {
-            self.ids.remove(&link.record.transaction.id);
+            let id = link.record.transaction.id;
+            if self.ids.get(&id) == Some(&link.at) {
+                self.ids.remove(&id);
+            }
             self.bytes -= link.bytes;
             for key in link.keys {
                 if self.written.get(&key).is_some_and(|(at, _)| *at == link.at) {
@@ -87,6 +101,8 @@ impl Held {
                     self.opaque = self.opaque.max(Some(at));
                     continue;
                 }
+            } else if self.passes_over(executor, (at, transaction), journal) {
+                continue;
             }
             if self.bytes >= bytes_max || !self.admits((at, transaction), group, journal) {
                 break;
@@ -96,6 +112,7 @@ impl Held {
             else {
                 break;
             };
+            let is_void = matches!(&source, Source::Journal(effects) if effects.outcome.is_void());
             let effects = match source {
                 // No thunk of this node runs over the writes of another build.
                 Source::Journal(_) if executor.registry().foreign(transaction).is_some() => None,
@@ -104,6 +121,11 @@ impl Held {
                     effects => effects,
                 },
             };
+            let is_void = effects.as_ref().map_or(is_void, |effects| effects.outcome.is_void());
+            // A void record leaves its id free. With groups only the id's home can tell that.
+            if !is_void || group != GroupId::ROOT {
+                self.ids.insert(transaction.id, at);
+            }
             computed.extend(
                 effects
                     .iter()
@@ -120,9 +142,31 @@ impl Held {
         }
     }
 
+    /// Whether a database without groups needs no held result for this record, so that the chain
+    /// can go on behind it.
+    fn passes_over<V: Versions>(
+        &mut self,
+        executor: &SerialExecutor<V>,
+        (at, transaction): (Timestamp, &Transaction),
+        journal: &Journal,
+    ) -> bool {
+        if self.chain.is_empty() {
+            return false;
+        }
+        // An outcome that is applied is final.
+        if executor.is_repeated(at, transaction) {
+            return true;
+        }
+        if transaction.header.build.is_none() {
+            return self.passed.add(at, transaction);
+        }
+        // The first record of the id can be voided only together with this one.
+        self.ids.contains_key(&transaction.id) && self.admits((at, transaction), GroupId::ROOT, journal)
+    }
+
     /// What the next record's thunk does, if this node can tell that before the chain is applied.
     fn effects_of<S: ReplicaState>(
-        &self,
+        &mut self,
         (shared, executor): (&Shared<S>, &SerialExecutor<S::Versions>),
         (at, transaction): (Timestamp, &Transaction),
         source: Source,
@@ -137,11 +181,22 @@ impl Held {
             Source::StandIn if !self.chain.is_empty() => None,
             Source::Thunk | Source::StandIn => run(shared, executor, (at, transaction), upto, view),
         };
-        let with_held = WithHeld(&executor.view(at), &self.written);
-        let sees_all = self.opaque.is_none() && !self.ids.contains(&transaction.id);
+        let with_held = WithHeld {
+            applied: &executor.view(at),
+            written: &self.written,
+            passed: &self.passed,
+            awaited: Cell::new(None),
+        };
+        let is_new = !self.ids.contains_key(&transaction.id) && !self.passed.may_settle(transaction.id);
+        let sees_all = self.opaque.is_none() && is_new;
         let Some(case) = case else {
-            return (sees_all && executor.compute_without_thunk(at, transaction).is_none())
-                .then(|| effects_over(&with_held))?;
+            if !sees_all || executor.compute_without_thunk(at, transaction).is_some() {
+                return None;
+            }
+            let effects = effects_over(&with_held);
+            // The thunk does not run again before the record that it needs is applied.
+            self.opaque = with_held.awaited.get();
+            return effects;
         };
         let (ahead, mut effects) = (Snapshot::of_record(shared, at), None);
         let state: &dyn View = if sees_all {
@@ -192,7 +247,6 @@ impl Held {
             }
         }
         self.opaque = self.opaque.max(is_opaque.then_some(at));
-        self.ids.insert(record.transaction.id);
         self.bytes += link.bytes;
         self.chain.push_back(link);
     }
@@ -218,13 +272,26 @@ pub(super) fn run<S: ReplicaState>(
 }
 
 /// The applied state with the held writes on top.
-struct WithHeld<'a>(&'a dyn View, &'a BTreeMap<Key, (Timestamp, Option<Value>)>);
+struct WithHeld<'a> {
+    applied: &'a dyn View,
+    written: &'a BTreeMap<Key, (Timestamp, Option<Value>)>,
+    passed: &'a Passed,
+    /// The last passed record that may change something that was read.
+    awaited: Cell<Option<Timestamp>>,
+}
+
+impl WithHeld<'_> {
+    fn depend_on(&self, writer: Option<Timestamp>) {
+        self.awaited.set(self.awaited.get().max(writer));
+    }
+}
 
 impl View for WithHeld<'_> {
     fn get(&self, key: &Key) -> Option<Versioned> {
-        match self.1.get(key) {
+        self.depend_on(self.passed.writer_of(key));
+        match self.written.get(key) {
             Some(&(timestamp, ref value)) => value.clone().map(|value| Versioned { timestamp, value }),
-            None => self.0.get(key),
+            None => self.applied.get(key),
         }
     }
 
@@ -239,9 +306,14 @@ impl View for WithHeld<'_> {
         direction: Direction,
         expired_at: Option<Hlc>,
     ) -> Vec<(Key, Versioned)> {
+        self.depend_on(self.passed.writer_in(range));
         let stored =
-            |range: &KeyRange| Ok::<_, Infallible>(self.0.scan_skipping(range, portion, direction, expired_at));
-        let Ok(found) = merged(self.1, (range, portion, direction), stored);
+            |range: &KeyRange| Ok::<_, Infallible>(self.applied.scan_skipping(range, portion, direction, expired_at));
+        let Ok(found) = merged(self.written, (range, portion, direction), stored);
         found
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.awaited.get().is_some()
     }
 }

@@ -13,6 +13,7 @@ mod healing;
 mod held;
 pub(super) mod helper;
 mod moves;
+mod panics;
 pub(super) mod prefetch;
 mod pressure;
 mod replica;
@@ -27,12 +28,14 @@ use std::sync::{Arc, PoisonError};
 use super::messages::{Done, Prices, Question, Report, Task, Work};
 use super::policy::Policy;
 use super::quota::budget::Budget;
+use super::state::captures::check_runnable;
 use super::state::findings::{Applied, Findings};
 use super::state::pipeline::{Next, Pipeline};
 use super::state::shared::Shared;
 use crate::legacy::origin::HOMES_BY_ID;
 use crate::replica::{DiskState, Notes, ReplicaState};
 use helper::Helper;
+use plimsoll_core::capture::CapturedPanic;
 use plimsoll_core::groups::GroupSet;
 use plimsoll_core::handoff::Batch;
 use plimsoll_core::id::{GroupId, NodeId};
@@ -53,6 +56,7 @@ pub struct Worker<S> {
     credit: credit::Credit,
     flushes: flushes::Flushes,
     gauge: pressure::Gauge,
+    panics: panics::PanicQuota,
     pub(crate) findings: Arc<Findings>,
     applied: Applied,
     /// What the last step has changed, for [`Worker::run_deferred`].
@@ -94,6 +98,7 @@ impl<S: ReplicaState> Worker<S> {
             credit: credit::Credit::new(Budget::default()),
             flushes: flushes::Flushes::new(policy),
             gauge: pressure::Gauge::default(),
+            panics: panics::PanicQuota::default(),
             findings,
             applied: Applied::default(),
             change: None,
@@ -134,7 +139,10 @@ impl<S: ReplicaState> Worker<S> {
             Work::Close => self.flushes.close(&self.replicas),
             Work::Agenda(time, groups) => done.push(Done::Report(Report::Agenda(self.agenda(time, &groups)))),
             Work::Suspect { group, between } => {
-                let suspects = self.replicas.get(&group).map(|one| one.recent.thunks_between(between));
+                let suspects = self
+                    .replicas
+                    .get(&group)
+                    .map(|one| one.shared.recent().thunks_between(between));
                 *self.findings.suspects() = suspects.unwrap_or_default();
             }
         }
@@ -345,6 +353,9 @@ impl<S: ReplicaState> Worker<S> {
         self.publish(false);
         let has_applied = self.publish_builds();
         for (&group, replica) in &mut self.replicas {
+            if !replica.panicked.is_empty() {
+                done.extend(choose_panics(replica, &mut self.panics).into_iter().map(Done::Try));
+            }
             for one in replica.news.drain(..) {
                 match group {
                     // Each is a step of the host, which answers callers.
@@ -411,6 +422,23 @@ impl<S: ReplicaState> Worker<S> {
     pub fn is_in_doubt(&self, record: Timestamp) -> bool {
         self.pipeline().notes().doubtful_upto() >= record.hlc
     }
+}
+
+/// Takes the panics that a replica has met, and asks for the captures of a few that it has run.
+#[cold]
+fn choose_panics<S: ReplicaState, C>(replica: &mut Replica<S>, quota: &mut panics::PanicQuota) -> Vec<Question<C>> {
+    let registry = replica.shared.read().executor().shared_registry();
+    let mut questions = Vec::new();
+    for (at, record, outcome) in replica.panicked.drain(..) {
+        let transaction = &record.transaction;
+        let thunk = &transaction.call.thunk;
+        if quota.has_room(thunk, at.hlc) && check_runnable(&replica.shared, &registry, at, transaction).is_ok() {
+            quota.take(thunk, at.hlc);
+            let panic = CapturedPanic::of(transaction.first_id(), at, thunk, &outcome);
+            questions.extend(panic.map(Box::new).map(Question::Panic));
+        }
+    }
+    questions
 }
 
 impl Worker<DiskState> {

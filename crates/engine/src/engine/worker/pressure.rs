@@ -78,7 +78,7 @@ impl<S: ReplicaState> Worker<S> {
                 .read()
                 .executor()
                 .limit_changes(self.gauge.budget.changes_bytes(owners));
-            replica.recent.share = RecentShare {
+            replica.shared.recent().share = RecentShare {
                 memory_bytes: self.gauge.budget.dump_bytes(),
                 replicas: owners,
             };

@@ -16,7 +16,7 @@ use crate::engine::state::shared::Shared;
 use super::credit::Credit;
 use crate::engine::messages::{Done, Dump, Prices, Question, Task};
 use crate::executor::{BatchRun, Computed, Pager, Partners};
-use crate::replica::{Recent, ReplicaState};
+use crate::replica::ReplicaState;
 use plimsoll_core::groups::keys::copy_of;
 use plimsoll_core::groups::{Given, GroupBug, Route};
 use plimsoll_core::handoff::{Batch, Evaluated};
@@ -28,7 +28,7 @@ use plimsoll_core::thunk::build::Build;
 use plimsoll_core::thunk::job::Outlook;
 use plimsoll_core::thunk::{Restoring, View};
 use plimsoll_core::time::{Hlc, Timestamp};
-use plimsoll_core::transaction::{ThunkId, Transaction};
+use plimsoll_core::transaction::{Abort, Outcome, Record, Settlement, ThunkId, Transaction};
 use plimsoll_protocol::host::News;
 use plimsoll_protocol::message::ReadId;
 use plimsoll_protocol::{Input, SyncMark};
@@ -56,8 +56,8 @@ pub(super) struct Replica<S> {
     /// What the engine has not been told yet.
     pub(super) news: Vec<News>,
     pub(super) prices: Prices,
-    /// The recent transactions, for a dump.
-    pub(super) recent: Recent,
+    /// The records that have panicked in this step, each with its outcome.
+    pub(super) panicked: Vec<(Timestamp, Arc<Record>, Outcome)>,
     /// The count of changes of the schedule at the last look; `None` if the next look is due
     /// anyway.
     schedule_seen: Option<u64>,
@@ -100,7 +100,7 @@ impl<S: ReplicaState> Replica<S> {
             reads: BTreeMap::new(),
             news: Vec::new(),
             prices: Prices::default(),
-            recent: Recent::default(),
+            panicked: Vec::new(),
             schedule_seen: None,
             flush_begun: Default::default(),
             has_records: false,
@@ -180,7 +180,7 @@ impl<S: ReplicaState> Replica<S> {
                 pipeline.notes().lift_quarantine(group);
                 let before = std::mem::replace(self, Self::start(self.node, shared));
                 (self.news, self.flush_begun) = (before.news, before.flush_begun);
-                self.recent.share = before.recent.share;
+                self.shared.recent().clear();
                 self.healing.question = before.healing.question + 1;
                 self.news.push(News::Node(Input::Restored { bound }));
             }
@@ -189,10 +189,11 @@ impl<S: ReplicaState> Replica<S> {
                 self.is_quarantined = group != GroupId::ROOT;
                 pipeline.stop(group);
                 pipeline.notes().quarantine(group, divergence.clone());
+                let recent = self.shared.recent();
                 return Ok(Some(Dump {
                     boundary: divergence.own.boundary,
-                    transactions: self.recent.suspects(&divergence),
-                    text: self.recent.dump(self.node, &divergence, status),
+                    transactions: recent.suspects(&divergence),
+                    text: recent.dump(self.node, &divergence, status),
                 }));
             }
             Task::Dump { partner, boundary } => {
@@ -204,7 +205,10 @@ impl<S: ReplicaState> Replica<S> {
                     let evaluators = Route::of(transaction, layout.map()).evaluators;
                     evaluators.contains(group) && evaluators.contains(partner)
                 };
-                let transactions = self.recent.list(&mut text, (above, boundary), is_shared, status);
+                let transactions = self
+                    .shared
+                    .recent()
+                    .list(&mut text, (above, boundary), is_shared, status);
                 return Ok(Some(Dump {
                     boundary,
                     transactions,
@@ -391,9 +395,26 @@ impl<S: ReplicaState> Replica<S> {
         pipeline.finish(group, *upto, evaluated.ends(batch.upto));
         self.held.pass_below(Timestamp::last_at(*upto));
         self.backlog.pop_front_if(|_| evaluated.ends(batch.upto));
-        self.recent.note(batch, *upto);
+        self.shared.recent().note(batch, *upto);
+        for settlement in &evaluated.settlements {
+            if let Outcome::Aborted(Abort::Panicked { .. }) = settlement.outcome {
+                self.note_panic(batch, settlement);
+            }
+        }
         self.news.push(News::Node(Input::Evaluated(evaluated)));
         Ok(())
+    }
+
+    #[cold]
+    fn note_panic(&mut self, batch: &Batch, settlement: &Settlement) {
+        let at = settlement.record;
+        // A repetition of the id gets the same outcome without a run.
+        if settlement.effective == at
+            && let Ok(index) = batch.records.binary_search_by_key(&at, |(at, _)| *at)
+        {
+            let record = Arc::clone(&batch.records[index].1);
+            self.panicked.push((at, record, settlement.outcome.clone()));
+        }
     }
 
     /// Checks that the store has not failed for good.

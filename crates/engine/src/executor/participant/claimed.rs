@@ -13,7 +13,7 @@ use plimsoll_core::groups::{
     Claim, Contribution, Fetch, Fetches, GroupSet, Location, Mode, Note, Values, is_always_for_all,
 };
 use plimsoll_core::id::GroupId;
-use plimsoll_core::key::{Direction, Key, KeyRange, Value};
+use plimsoll_core::key::{Direction, Key, KeyRange, Value, history};
 use plimsoll_core::limits::{CONTRIBUTION_BYTES_MAX, KEY_BYTES_MAX};
 use plimsoll_core::thunk::{Effects, Portion, View};
 use plimsoll_core::time::Hlc;
@@ -96,6 +96,10 @@ impl<'a> Claimed<'a> {
     }
 
     fn may_write(&self, key: &Key) -> bool {
+        // An entry of a history goes with its row.
+        if history::row_in(key).is_some_and(|row| self.may_write(&Key::new(row))) {
+            return true;
+        }
         let Whole { own, footprint, .. } = &self.whole;
         let location = own.map.locate(key);
         let is_for_all = location.is_shared || is_always_for_all(key);

@@ -6,6 +6,7 @@
 //! Tests: `tests/groups/evaluation.rs`.
 
 mod claimed;
+mod exchange;
 mod inbox;
 mod kept;
 mod partners;
@@ -22,6 +23,7 @@ use super::journal::Journal;
 use super::pager::Pager;
 use super::schedule::Schedule;
 use super::serial::SerialExecutor;
+pub(crate) use exchange::{Exchange, as_seen_by, read_in};
 pub(crate) use partners::{Output, Partners};
 use plimsoll_core::groups::{Given, GroupSet, Layout, Unread, Values};
 use plimsoll_core::handoff::{Batch, Gift, Reach};

@@ -12,6 +12,7 @@ use super::super::digest::digest_of_record;
 use super::super::outcomes::Outcomes;
 use super::super::resolve::{resolution, target_of};
 use super::super::serial::SerialExecutor;
+use super::exchange::Exchange;
 use super::kept;
 use super::views::{Own, Whole};
 use plimsoll_core::groups::keys::{copy_of, original_of};
@@ -75,6 +76,8 @@ pub(super) struct Findings {
     pub(super) tells_outcome: bool,
     /// Whether the runner has used other values than the group has given.
     pub(super) is_contradicted: bool,
+    /// Whether the result is that of the thunk, and not one that the id or another group has given.
+    has_run: bool,
 }
 
 impl Case {
@@ -96,6 +99,19 @@ impl Case {
     /// Whether there was an attempt before, which shows that the record waits for no earlier one.
     pub(crate) fn was_attempted(&self) -> bool {
         !self.is_new
+    }
+
+    /// Takes the contributions out of an attempt that has ended with `result`, if the group has run
+    /// the thunk on any.
+    pub(crate) fn take_exchange(&mut self, result: &Computed) -> Option<Exchange> {
+        if !self.found.has_run || self.received.is_empty() {
+            return None;
+        }
+        Some(Exchange {
+            at: self.at,
+            received: std::mem::take(&mut self.received),
+            outcome: result.settlement().outcome.clone(),
+        })
     }
 
     pub(crate) fn owns(&self, key: &Key) -> bool {
@@ -253,6 +269,7 @@ impl Case {
         } else {
             evaluated(run(&view)?)
         };
+        self.found.has_run = true;
         let partners = route.evaluators.without(group);
         // Groups on the same nodes have the same code.
         let is_compared = !partners.is_empty() && !self.layout.is_uniform() && open.is_none();

@@ -3,13 +3,14 @@
 //! A record that reads what it writes has waited for the writers before it, so it takes their
 //! place.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use plimsoll_core::groups::{Claim, Layout, Mode, Region};
 use plimsoll_core::id::GroupId;
-use plimsoll_core::key::{Key, KeyRange};
+use plimsoll_core::key::{Key, KeyRange, history};
 use plimsoll_core::time::Timestamp;
 use plimsoll_core::transaction::Footprint;
 
@@ -90,17 +91,22 @@ impl Writers {
     }
 
     pub(super) fn of_key(&self, key: &Key) -> impl Iterator<Item = &Timestamp> {
-        let of_partition = self.partition_of(key).and_then(|hash| self.partitions.get(&hash));
+        // The writers of a row also write the entries of its history, and do not declare those.
+        let key = history::row_in(key).map_or(Cow::Borrowed(key), |row| Cow::Owned(Key::new(row)));
+        let of_key = self.keys.get(&*key);
+        let of_partition = self.partition_of(&key).and_then(|hash| self.partitions.get(&hash));
         // Keys of the system are always named, and no claim covers them.
-        let of_prefixes = self.of_prefixes(|claimed| !key.is_system() && claimed.contains(key));
-        self.keys
-            .get(key)
+        let of_prefixes = self.of_prefixes(move |claimed| !key.is_system() && claimed.contains(&key));
+        of_key
             .into_iter()
             .chain(of_partition.into_iter().flatten())
             .chain(of_prefixes)
     }
 
     pub(super) fn of_range(&self, range: &KeyRange) -> impl Iterator<Item = &Timestamp> {
+        // The writer of any row may add an entry to a history.
+        static ROWS: LazyLock<KeyRange> = LazyLock::new(|| KeyRange::from(Key::default()));
+        let range = if history::overlaps(range) { &*ROWS } else { range };
         let hashes = match self
             .seat
             .as_ref()

@@ -7,6 +7,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use super::exchanges::Exchanges;
 use crate::engine::state::speculation::Speculations;
 use crate::executor::{Case, Output, Partners, Role, Schedule, lacking};
 use plimsoll_core::groups::Given;
@@ -68,6 +69,7 @@ pub(super) struct Lane {
     pub(super) partners: Option<Partners>,
     /// Whether they have seen an attempt since the worker took their output.
     pub(super) has_output: bool,
+    pub(super) exchanges: Exchanges,
     pub(super) schedule: Schedule,
     pub(super) speculations: Speculations,
     /// The records of the schedule that are being evaluated before their turn.

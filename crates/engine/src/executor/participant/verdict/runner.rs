@@ -113,6 +113,7 @@ impl Case {
             self.give(partners, Contribution::noted(Values::default(), Note::Ran(ran)));
         }
         self.found.tells_outcome = true;
+        self.found.has_run = true;
         Some(self.share_of(
             Computed::evaluated(at, transaction, effects),
             (transaction, parts.route),

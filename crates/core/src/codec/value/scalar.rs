@@ -1,0 +1,217 @@
+//! Finds one field of a stored row by its name, without the row's type.
+//!
+//! Declared indexes take their keys from here, so what this finds in given bytes is part of the
+//! stored format. It depends on no rules of evaluation, and accepts any bytes.
+
+use super::counted::{is_same_name, take_number};
+use super::description::Tag;
+use super::read::with_sign;
+use super::spelled::name_at;
+
+/// A field is not found behind more nested parts than this, because each write would have to pass
+/// them. The row then lists its entry, which costs less.
+const NESTED_PARTS_MAX: u32 = 64;
+
+const AGAIN: u8 = Tag::Again as u8;
+const BYTE: u8 = Tag::Byte as u8;
+const END: u8 = Tag::End as u8;
+
+/// The value of a field, which may lie in one `Some`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Scalar<'a> {
+    None,
+    Unsigned(u128),
+    Signed(i128),
+    Bool(bool),
+    Float32(f32),
+    Float64(f64),
+    Text(&'a [u8]),
+    Bytes(&'a [u8]),
+}
+
+/// The plain encoding of a row, and its description.
+#[derive(Clone, Copy)]
+pub(crate) struct Fields<'a> {
+    pub(super) plain: &'a [u8],
+    pub(super) description: &'a [u8],
+}
+
+impl<'a> Fields<'a> {
+    /// Returns `None` if the row is no struct, lacks the field, has anything but a scalar in it, or
+    /// has a map or a long list before it.
+    pub(crate) fn get(self, name: &[u8]) -> Option<Scalar<'a>> {
+        let mut reader = Reader {
+            plain: self.plain,
+            tags: self.description.strip_prefix(&[Tag::Struct as u8])?,
+            description: self.description,
+            parts_left: NESTED_PARTS_MAX,
+        };
+        loop {
+            reader.tags = reader.tags.strip_prefix(&[Tag::Field as u8])?;
+            if is_same_name(reader.name()?, name) {
+                return reader.scalar();
+            }
+            reader.skip()?;
+        }
+    }
+}
+
+struct Reader<'a> {
+    /// What is left of the plain encoding and of the description.
+    plain: &'a [u8],
+    tags: &'a [u8],
+    description: &'a [u8],
+    parts_left: u32,
+}
+
+impl<'a> Reader<'a> {
+    #[inline(always)]
+    fn tag(&mut self) -> Option<Tag> {
+        Tag::from_repr(*self.tags.split_off_first()?)
+    }
+
+    #[inline(always)]
+    fn name(&mut self) -> Option<&'a [u8]> {
+        let number = take_number(&mut self.tags)?;
+        match number % 2 {
+            0 => self.tags.split_off(..number / 2),
+            _ => name_at(self.description, number / 2),
+        }
+    }
+
+    #[inline(always)]
+    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        let (taken, rest) = self.plain.split_first_chunk()?;
+        self.plain = rest;
+        Some(*taken)
+    }
+
+    #[inline(always)]
+    fn number(&mut self) -> Option<u128> {
+        Some(match self.array()? {
+            [small @ ..=250] => small.into(),
+            [251] => u16::from_le_bytes(self.array()?).into(),
+            [252] => u32::from_le_bytes(self.array()?).into(),
+            [253] => u64::from_le_bytes(self.array()?).into(),
+            [254] => u128::from_le_bytes(self.array()?),
+            [255] => return None,
+        })
+    }
+
+    #[inline(always)]
+    fn string(&mut self) -> Option<&'a [u8]> {
+        let length = usize::try_from(self.number()?).ok()?;
+        self.plain.split_off(..length)
+    }
+
+    #[inline(always)]
+    fn scalar(&mut self) -> Option<Scalar<'a>> {
+        let mut tag = self.tag()?;
+        if tag == Tag::Some {
+            self.array::<1>()?;
+            tag = self.tag().filter(|inner| *inner != Tag::None)?;
+        }
+        Some(match tag {
+            Tag::None => Scalar::None,
+            Tag::Byte => Scalar::Unsigned(u8::from_le_bytes(self.array()?).into()),
+            Tag::SignedByte => Scalar::Signed(i8::from_le_bytes(self.array()?).into()),
+            Tag::Unsigned => Scalar::Unsigned(self.number()?),
+            Tag::Signed => {
+                let number = self.number()?;
+                Scalar::Signed(match u64::try_from(number) {
+                    Ok(short) => with_sign(short).into(),
+                    Err(_) => (number >> 1).cast_signed() ^ -(number & 1).cast_signed(),
+                })
+            }
+            Tag::Bool => Scalar::Bool(self.array()? != [0]),
+            Tag::Float32 => Scalar::Float32(f32::from_le_bytes(self.array()?)),
+            Tag::Float64 => Scalar::Float64(f64::from_le_bytes(self.array()?)),
+            Tag::Text => Scalar::Text(self.string()?),
+            Tag::Bytes => Scalar::Bytes(self.string()?),
+            // A `Vec<u8>` has the plain encoding of a byte string.
+            Tag::List
+                if matches!(
+                    self.tags,
+                    [END, ..] | [BYTE, END, ..] | [BYTE, AGAIN, _, _, _, _, END, ..]
+                ) =>
+            {
+                Scalar::Bytes(self.string()?)
+            }
+            _ => return None,
+        })
+    }
+
+    #[inline(always)]
+    fn skip(&mut self) -> Option<()> {
+        match self.tag()? {
+            Tag::Unsigned | Tag::Signed => self.number().map(drop),
+            Tag::Text | Tag::Bytes => self.string().map(drop),
+            Tag::Byte | Tag::SignedByte | Tag::Bool | Tag::None => self.array::<1>().map(drop),
+            Tag::Float32 => self.array::<4>().map(drop),
+            Tag::Float64 => self.array::<8>().map(drop),
+            other => self.skip_content(other),
+        }
+    }
+
+    fn skip_nested(&mut self) -> Option<()> {
+        self.parts_left = self.parts_left.checked_sub(1)?;
+        self.skip()
+    }
+
+    #[inline(never)]
+    fn skip_content(&mut self, tag: Tag) -> Option<()> {
+        match tag {
+            Tag::Unit => Some(()),
+            Tag::Char => {
+                let length = self.plain.first()?.leading_ones().max(1);
+                self.plain.split_off(..length as usize).map(drop)
+            }
+            Tag::Some => {
+                self.array::<1>()?;
+                self.skip_nested()
+            }
+            Tag::Variant => {
+                self.number()?;
+                self.name()?;
+                self.skip_nested()
+            }
+            Tag::Struct => loop {
+                match self.tag()? {
+                    Tag::End => return Some(()),
+                    Tag::Field => self.name().and_then(|_| self.skip_nested())?,
+                    _ => return None,
+                }
+            },
+            Tag::List => {
+                self.number()?;
+                self.skip_elements()
+            }
+            Tag::Tuple => self.skip_elements(),
+            _ => None,
+        }
+    }
+
+    fn skip_elements(&mut self) -> Option<()> {
+        let mut last = self.tags;
+        loop {
+            match self.tags.split_first()? {
+                (&END, behind) => {
+                    self.tags = behind;
+                    return Some(());
+                }
+                (&AGAIN, rest) => {
+                    let (count, behind) = rest.split_first_chunk()?;
+                    for _ in 0..u32::from_le_bytes(*count) {
+                        self.tags = last;
+                        self.skip_nested()?;
+                    }
+                    self.tags = behind;
+                }
+                _ => {
+                    last = self.tags;
+                    self.skip_nested()?;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Totals and a reference are built while clients write, under the faults of the swarm. The kit
+//! compares them with the rows by itself.
+
+use plimsoll::prelude::*;
+use plimsoll::table::catalog::TABLES;
+use plimsoll_core::thunk::administer::Administer;
+use plimsoll_sim::Kit;
+use plimsoll_sim::kit::sometimes;
+use serde::{Deserialize, Serialize};
+
+/// The first rows are long, so that few of them make a build of several batches.
+const FIRST_ROWS: u64 = 24;
+const PADDING_BYTES: usize = 48 << 10;
+const OWNERS: u32 = 4;
+
+#[derive(Serialize, Deserialize, Row)]
+#[row(table = "owners", key = id)]
+struct Owner {
+    id: u32,
+}
+
+#[derive(Serialize, Deserialize, Row)]
+#[row(table = "dues", key = id)]
+struct Unsummed {
+    id: u64,
+    owner: u32,
+    cents: i64,
+    padding: Value,
+}
+
+#[derive(Serialize, Deserialize, Row)]
+#[row(table = "dues", key = id, total(cents, by = owner, ranked), total)]
+struct Due {
+    id: u64,
+    #[row(references = Owner)]
+    owner: u32,
+    cents: i64,
+    padding: Value,
+}
+
+#[thunk]
+fn fill_dues(tx: &mut Evaluation<'_>, padding_bytes: usize) -> Result<(), Abort> {
+    (0..OWNERS).try_for_each(|id| Owner { id }.save(tx))?;
+    (0..FIRST_ROWS).try_for_each(|id| {
+        let due = Unsummed {
+            id,
+            owner: id as u32 % OWNERS,
+            cents: 100,
+            padding: Value::new(vec![0; padding_bytes]),
+        };
+        due.save(tx)
+    })
+}
+
+#[thunk]
+fn owe(tx: &mut Evaluation<'_>, id: u64, owner: u32, cents: i64) -> Result<(), Abort> {
+    let is_building = TABLES.get(tx, "dues")?.is_some_and(|table| table.building.is_some());
+    sometimes("a write during the build", is_building);
+    sometimes("a write after the build", !is_building);
+    if cents == 0 {
+        return Due::TABLE.delete(tx, id);
+    }
+    let padding = Value::default();
+    let saved = Due {
+        id,
+        owner,
+        cents,
+        padding,
+    }
+    .save(tx);
+    sometimes("an owner is missing", saved.is_err());
+    saved
+}
+
+fn dues(kit: Kit, padding_bytes: usize) -> Kit {
+    let kit = kit.clients(3).setup(fill_dues(padding_bytes));
+    kit.registered(Owner::TABLE).registered(Due::TABLE).workload(|random| {
+        let owner = random.below(u64::from(OWNERS) + 1) as u32;
+        owe(random.below(FIRST_ROWS + 4), owner, random.below(9) as i64 - 2)
+    })
+}
+
+#[test]
+fn totals_and_references_hold_under_faults() {
+    for (kit, seeds) in [(Kit::new(), 0..3), (Kit::new().groups(2), 0..2)] {
+        dues(kit.swarm_faults(), PADDING_BYTES)
+            .sometimes("a write during the build")
+            .sometimes("a write after the build")
+            .sometimes("an owner is missing")
+            .seeds(seeds)
+            .run();
+    }
+}
+
+#[test]
+fn the_kit_notices_a_row_that_has_bypassed_its_totals() {
+    let bypass = |_: &mut _| Administer::Load(vec![(Due::TABLE.key(3), None)]);
+    let kit = dues(Kit::new(), 0).workload(bypass).seconds(1).seeds([1]);
+    let failed = kit.check().unwrap_err().to_string();
+    assert!(failed.contains("totals and references agree with the rows"), "{failed}");
+}

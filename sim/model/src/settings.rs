@@ -62,7 +62,8 @@ pub struct Settings {
     /// When the executor is done with a batch.
     #[arg(long, value_enum, default_value_t = Executor::Instant)]
     pub executor: Executor,
-    /// Remove a coordinator only if a majority suspects it, as a cluster does from level 7 on.
+    /// Remove a coordinator only if a majority suspects it, as a cluster does unless it hears a
+    /// node of release 0.5.0.
     #[arg(long, conflicts_with = "scene")]
     pub pre_vote: bool,
     /// Where the search begins.

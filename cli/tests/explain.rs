@@ -22,6 +22,7 @@ async fn an_administrator_explains_and_saves_a_call_and_anybody_replays_the_file
 
     for command in [
         &["explain", &id][..],
+        &["explain", &id[..18]],
         &["explain", "--panics"],
         &["deploy", "plan", "--replay", "9"],
     ] {
@@ -31,6 +32,9 @@ async fn an_administrator_explains_and_saves_a_call_and_anybody_replays_the_file
     let admin = async |arguments: &[&str]| cluster.ask_as("admin", &[1], arguments).await;
     let shown = succeeded(&admin(&["explain", &id, "--save", file]).await);
     assert!(shown.contains("plimsoll.put") && !shown.contains('\x1b'), "{shown:?}");
+    assert_eq!(succeeded(&admin(&["explain", &id[..18]]).await), shown);
+    refused(&admin(&["explain", "019b76da-ab4c-7b1f"]).await, 3);
+    refused(&admin(&["explain", &id[..17]]).await, 2);
     let json: Value = serde_json::from_str(&succeeded(&admin(&["explain", &id, "--json"]).await)).unwrap();
     assert_eq!(
         (&json["outcome"], &json["caller"]),
@@ -40,6 +44,16 @@ async fn an_administrator_explains_and_saves_a_call_and_anybody_replays_the_file
     assert_eq!(succeeded(&admin(&["explain", "--panics"]).await), "");
     let unknown = refused(&admin(&["explain", &Plimsoll::new_id().to_string()]).await, 3);
     assert!(unknown.contains("for up to 30 s"), "{unknown}");
+
+    let twin = format!("{}-8000-000000000000", &id[..18]);
+    let entries = vec![("c".into(), "d".into())];
+    database
+        .submit_as(twin.parse().unwrap(), &Put { entries })
+        .await
+        .unwrap();
+    succeeded(&admin(&["explain", &twin]).await);
+    let several = refused(&admin(&["explain", &id[..18]]).await, 1);
+    assert!(several.contains(&id) && several.contains(&twin), "{several}");
 
     let replayed = succeeded(&plimsoll(&["replay", file]));
     assert!(

@@ -73,6 +73,12 @@ async fn a_history_is_shown_goes_through_an_export_and_is_forgotten() {
     let deleted = r#"client  plimsoll.administer  deleted {"cents":9999,"id":7,"payer":"ann"}"#;
     assert_eq!(untimed(&String::from_utf8_lossy(&last.stdout)), [deleted]);
 
+    let json = succeeded(&ask("client", &[&history[..], &["--json"]].concat()).await);
+    let json: serde_json::Value = serde_json::from_str(&json).unwrap();
+    let id = json["changes"][0]["id_prefix"].as_str().unwrap();
+    let explained = succeeded(&ask("admin", &["explain", id]).await);
+    assert!(explained.contains("deleted    fees 7"), "{explained}");
+
     let forget = [&history[..], &["--forget"]].concat();
     assert!(refused(&ask("client", &forget).await, 1).contains("admin"));
     refused(&ask("admin", &["history", "--table", "fee", "--forget"]).await, 3);

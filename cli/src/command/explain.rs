@@ -1,13 +1,15 @@
 //! `explain` and `replay`: the capture of one transaction, and its run without a cluster.
 
 use std::path::PathBuf;
+use std::str::FromStr;
 
 use clap::Args;
 use plimsoll::Plimsoll;
 use plimsoll::capture::{Capture, CapturedPanic, ExplainError};
-use plimsoll::id::TransactionId;
+use plimsoll::id::{NoTransactionId, TransactionId};
 use plimsoll::thunk::Registry;
 use plimsoll_core::capture::one_line;
+use plimsoll_core::id::IdPrefix;
 use serde_json::json;
 
 use super::{Answer, Failure};
@@ -39,9 +41,10 @@ Exit status:
 #[derive(Args)]
 #[command(after_help = EXPLAIN_HELP)]
 pub(crate) struct ExplainArguments {
-    /// The id of the transaction.
+    /// The id of the transaction, or its first half as `history --json` and the status page show
+    /// it.
     #[arg(required_unless_present = "panics")]
-    id: Option<TransactionId>,
+    id: Option<GivenId>,
     /// Also write the capture to this file, for `replay`. Only its owner can read it.
     #[arg(long, value_name = "FILE", conflicts_with = "panics")]
     save: Option<PathBuf>,
@@ -58,6 +61,45 @@ pub(crate) struct ExplainArguments {
 pub(crate) struct ReplayArguments {
     /// The file that `explain --save` has written.
     file: PathBuf,
+}
+
+#[derive(Clone, Copy)]
+enum GivenId {
+    Whole(TransactionId),
+    Prefix(IdPrefix),
+}
+
+impl FromStr for GivenId {
+    type Err = NoTransactionId;
+
+    fn from_str(text: &str) -> Result<Self, NoTransactionId> {
+        match IdPrefix::parse(text) {
+            Some(prefix) => Ok(Self::Prefix(prefix)),
+            None => text.parse().map(Self::Whole),
+        }
+    }
+}
+
+impl GivenId {
+    async fn whole(self, database: &Plimsoll) -> Result<TransactionId, Failure> {
+        let prefix = match self {
+            Self::Whole(id) => return Ok(id),
+            Self::Prefix(prefix) => prefix,
+        };
+        // With groups, only a member that was not given may have the call.
+        super::members::current(database).await?;
+        let ids = Vec::from_iter(database.ids_beginning_with(prefix).await.map_err(failure_of)?);
+        match ids[..] {
+            [id] => Ok(id),
+            [] => Err(Failure::Absent(format!(
+                "no node that answers has a transaction whose id begins with {prefix}: nodes keep calls for up to 30 s, \
+                 and the captures of a few panics for longer"
+            ))),
+            _ => Err(Failure::Failed(format!(
+                "several ids begin with {prefix}; give one of {ids:?}"
+            ))),
+        }
+    }
 }
 
 pub(super) fn failure_of(error: ExplainError) -> Failure {
@@ -78,6 +120,7 @@ impl Ask for ExplainArguments {
             super::members::current(database).await?;
             return Ok(listed(&database.explain_panics().await.map_err(failure_of)?));
         };
+        let id = id.whole(database).await?;
         let capture = database.explain(id).await.map_err(failure_of)?;
         let answer = Answer::new(capture.to_string(), json!(capture.shown()));
         Ok(match self.save.as_ref().map(|path| capture.save(path)) {

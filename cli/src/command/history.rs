@@ -6,6 +6,7 @@ use plimsoll::key::Key;
 use plimsoll::query::ReadMode;
 use plimsoll::thunk::Registry;
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_core::capture::one_line;
 use plimsoll_core::key::history::state_key;
 use plimsoll_core::table::history::reading::Wanted;
 use plimsoll_http::typed::Typed;
@@ -118,7 +119,9 @@ fn line(change: &Json) -> String {
         (kind, Some(row), None) | (kind, None, Some(row)) => format!("{kind} {}", compact(row)),
         (kind, None, None) => kind.to_owned(),
     };
-    format!("{time}  {}  {}{arguments}  {effect}\n", text("caller"), text("thunk"))
+    // An imported entry may have any name.
+    let thunk = one_line(text("thunk"));
+    format!("{time}  {}  {thunk}{arguments}  {effect}\n", text("caller"))
 }
 
 /// The fields that differ, or else both rows.

@@ -294,6 +294,33 @@ impl FromStr for TransactionId {
     }
 }
 
+/// The first half of a transaction's id, as in `019b76da-ab4c-7b1f`, which anybody may see.
+///
+/// Whoever knows a whole id can look up the output of its call, whatever their scope. The other
+/// half keeps 62 random bits, and only an administrator can ask a node for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct IdPrefix(u64);
+
+impl IdPrefix {
+    #[inline]
+    pub fn of(id: TransactionId) -> Self {
+        Self((id.0 >> 64) as u64)
+    }
+
+    /// Reads what `Display` writes.
+    pub fn parse(text: &str) -> Option<Self> {
+        let id = format!("{text}-8000-000000000000").parse().ok()?;
+        Some(Self::of(id))
+    }
+}
+
+impl fmt::Display for IdPrefix {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let bits = self.0;
+        write!(f, "{:08x}-{:04x}-{:04x}", bits >> 32, (bits >> 16) as u16, bits as u16)
+    }
+}
+
 /// The driver's name for one request that waits for an answer. It is unique within one run of a
 /// node. Other nodes only send it back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]

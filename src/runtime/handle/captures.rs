@@ -1,6 +1,6 @@
 //! Explains transactions, and tries this program on the latest ones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use plimsoll_core::capture::{
     Capture, CaptureRequest, CaptureResponse, CapturedPanic, Found, Listed, Read, Replay, ReplayedCalls, Tally,
     Unfinished, Verdict, choose_latest,
 };
-use plimsoll_core::id::{GroupId, NodeId, TransactionId};
+use plimsoll_core::id::{GroupId, IdPrefix, NodeId, TransactionId};
 use plimsoll_core::limits::{REPLAYED_CALLS_MAX, VERSION_RETENTION};
 use plimsoll_core::role::Role;
 use plimsoll_core::thunk::Registry;
@@ -119,6 +119,19 @@ impl Plimsoll {
             }
         }
         Ok(panics.into_values().rev().collect())
+    }
+
+    /// The ids that begin like this, of recent calls and of captured panics.
+    #[doc(hidden)]
+    pub async fn ids_beginning_with(&self, prefix: IdPrefix) -> Result<BTreeSet<TransactionId>, ExplainError> {
+        let mut ids = BTreeSet::from_iter(self.explain_panics().await?.iter().map(|panic| panic.id));
+        ids.retain(|id| IdPrefix::of(*id) == prefix);
+        for (_, response) in self.ask_all_nodes(CaptureRequest::Complete(prefix)).await? {
+            if let CaptureResponse::Listed(listed) = response {
+                ids.extend(listed.iter().map(|call| call.id));
+            }
+        }
+        Ok(ids)
     }
 
     /// Runs up to `count` of the database's latest calls with the code of this handle, on the rows

@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use plimsoll_core::capture::{Capture, CapturedPanic};
 use plimsoll_core::codec::encoded_len;
-use plimsoll_core::id::{NodeId, TransactionId};
+use plimsoll_core::id::{IdPrefix, NodeId, TransactionId};
 use plimsoll_core::time::Timestamp;
 use plimsoll_core::transaction::ThunkId;
 use plimsoll_engine::engine::Panic;
@@ -21,10 +21,6 @@ const DISK_BYTES_MAX: u64 = 64 << 20;
 
 /// What a replica without a data directory keeps in memory instead.
 const MEMORY_BYTES_MAX: u64 = 8 << 20;
-
-/// How many characters of an id anybody may see. The rest keeps 62 random bits, so that this is not
-/// enough to look the transaction up, and with it the text of its panic.
-const PUBLIC_ID_CHARS: usize = 18;
 
 #[derive(Default)]
 pub(crate) struct KeptPanics {
@@ -86,7 +82,7 @@ impl KeptPanics {
 
     /// The beginning of the id of each thunk's last logged panic. This does not wait for the disk.
     pub(crate) fn latest(&self) -> Vec<(ThunkId, String)> {
-        let public = |id: &TransactionId| id.to_string().chars().take(PUBLIC_ID_CHARS).collect();
+        let public = |id: &TransactionId| IdPrefix::of(*id).to_string();
         Vec::from_iter(lock(&self.latest).iter().map(|(thunk, id)| (thunk.clone(), public(id))))
     }
 

@@ -31,7 +31,9 @@ pub(crate) async fn answer(calls: &Calls, panics: &Arc<KeptPanics>, request: Cap
             Some(Err(why)) => CaptureResponse::Failed(why),
             None => ask_replica(calls, request).await,
         },
-        CaptureRequest::Latest(_) | CaptureRequest::Read { .. } => ask_replica(calls, request).await,
+        CaptureRequest::Latest(_) | CaptureRequest::Read { .. } | CaptureRequest::Complete(_) => {
+            ask_replica(calls, request).await
+        }
     }
 }
 

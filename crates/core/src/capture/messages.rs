@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::captured::Capture;
 use super::inputs::{Found, Read};
 use crate::encoding::{Decode, Encode};
-use crate::id::{GroupId, TransactionId};
+use crate::id::{GroupId, IdPrefix, TransactionId};
 use crate::time::Timestamp;
 use crate::transaction::{Abort, Outcome, ThunkId};
 
@@ -26,6 +26,8 @@ pub enum CaptureRequest {
         group: GroupId,
         read: Read,
     },
+    /// Lists the recent records whose ids begin like this.
+    Complete(IdPrefix),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]

@@ -20,7 +20,7 @@ pub use error::{DecodeError, EncodeError};
 #[cfg(test)]
 pub(crate) use value::annex::expiring;
 pub use value::annex::{Annexed, expiry_of, has_expired, without_annex};
-pub(crate) use value::annex::{annex_at, has_same_parts};
+pub(crate) use value::annex::{annex_at, append_expiry, has_same_parts};
 pub use value::annex::{holds_annex, is_expired_row, is_only_annex, is_same_row, table_in};
 pub(crate) use value::carry::{Difference, carry};
 pub(crate) use value::counted::is_same_name;

@@ -221,6 +221,12 @@ pub(super) fn append_annex(
     bytes.extend_from_slice(&end);
 }
 
+/// Appends the annex of a value that expires, and is no row of any type.
+#[inline]
+pub(crate) fn append_expiry(bytes: &mut Vec<u8>, expiry: Hlc) {
+    append_annex(bytes, |_| {}, Some(expiry), |_| {}, &[]);
+}
+
 #[inline]
 pub(super) fn push_links<'k>(bytes: &mut Vec<u8>, links: impl IntoIterator<Item = &'k [u8]>) {
     links.into_iter().for_each(|link| push_counted(bytes, link));

@@ -1,8 +1,8 @@
 //! What an entry of a row's history holds. The order of fields and variants is their stored format.
 
-use crate::codec::{Annexed, Datum, decode_plain, decode_value, encode_plain, without_annex};
+use crate::codec::{Annexed, Datum, append_expiry, decode_plain, decode_value, encode_plain, without_annex};
 use crate::encoding::{Decode, Encode};
-use crate::id::TransactionId;
+use crate::id::IdPrefix;
 use crate::key::{Value, with_buffer};
 use crate::limits::VALUE_BYTES_MAX;
 use crate::role::ClientName;
@@ -31,14 +31,13 @@ pub(crate) enum Entry {
 /// different groups and scopes, and are forgotten one by one.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Cause {
-    /// The first half of the id. With the whole, any reader could look up the call's output, which
-    /// may hold what lies outside its scope.
-    pub(crate) id_prefix: u64,
+    /// Not the whole id, because every reader of the row reads the entry as it is stored.
+    pub(crate) id_prefix: IdPrefix,
     pub(crate) thunk: ThunkId,
     pub(crate) build: Option<Build>,
     pub(crate) caller: Option<ClientName>,
-    /// Those that `audit` lists, each with its name.
-    pub(crate) arguments: Vec<(String, Value)>,
+    /// Those that `audit` lists, each with its name. As a `Value`, a name needs no allocation.
+    pub(crate) arguments: Vec<(Value, Value)>,
 }
 
 /// A range deletion, which leaves no entry for each row.
@@ -54,24 +53,13 @@ impl Entry {
     pub(crate) fn expiring_at(&self, expiry: Hlc) -> Value {
         with_buffer(|bytes| {
             encode_plain(self, bytes);
-            Annexed::new(bytes, &[], &[]).with(Some(expiry), [])
+            append_expiry(bytes, expiry);
+            Value::new(bytes)
         })
     }
 
     pub(crate) fn of(stored: &Value) -> Option<Self> {
         decode_plain(without_annex(stored.as_bytes())).ok()
-    }
-}
-
-impl Cause {
-    pub(crate) fn prefix_of(id: TransactionId) -> u64 {
-        (id.as_u128() >> 64) as u64
-    }
-
-    /// What the text of the id begins with.
-    pub(super) fn shown_prefix(&self) -> String {
-        let bits = self.id_prefix;
-        format!("{:08x}-{:04x}-{:04x}", bits >> 32, (bits >> 16) as u16, bits as u16)
     }
 }
 

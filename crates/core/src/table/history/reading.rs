@@ -25,8 +25,8 @@ const END: Timestamp = Timestamp::last_at(Hlc::MAX);
 pub struct RowChange<V> {
     /// The timestamp of the transaction.
     pub timestamp: Timestamp,
-    /// The first half of its id, as in `019b76da-ab4c-7b1f`. The rest is not kept, because anybody
-    /// who knows an id can look up the output of its call.
+    /// The first half of its id, as in `019b76da-ab4c-7b1f`, which the command `explain` takes. The
+    /// rest is not kept, because anybody who knows an id can look up the output of its call.
     pub id_prefix: String,
     /// The name of the thunk that was submitted.
     pub thunk: String,
@@ -73,13 +73,14 @@ impl<V> RowChange<V> {
 
 impl RowChange<Value> {
     fn of(timestamp: Timestamp, cause: Cause, kind: ChangeKind) -> Self {
+        let named = |(name, value): (Value, Value)| (String::from_utf8_lossy(name.as_bytes()).into_owned(), value);
         Self {
             timestamp,
-            id_prefix: cause.shown_prefix(),
+            id_prefix: cause.id_prefix.to_string(),
             thunk: cause.thunk.name.to_string(),
             build: cause.build.map(|build| build.to_string()),
             caller: cause.caller.map(|caller| caller.to_string()),
-            arguments: cause.arguments,
+            arguments: cause.arguments.into_iter().map(named).collect(),
             kind,
             before: None,
             after: None,

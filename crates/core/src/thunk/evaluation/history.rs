@@ -6,6 +6,7 @@
 use super::Evaluation;
 use super::raw::Writer;
 use crate::codec::{self, AnyRow, expiry_of, is_same_row};
+use crate::id::IdPrefix;
 use crate::key::history::{self, ADDED_BYTES, BEGINNING, HISTORIES, Part, entry_key, state_key};
 use crate::key::{Key, KeyRange, Value};
 use crate::limits::{AUDITED_BYTES_MAX, KEY_BYTES_MAX};
@@ -24,7 +25,7 @@ pub(super) struct Recording<'a> {
     /// `None` in a query.
     header: Option<&'a Header>,
     tables: Tables,
-    audited: Vec<(String, Value)>,
+    audited: Vec<(Value, Value)>,
 }
 
 /// The tables whose changes get entries.
@@ -183,7 +184,7 @@ impl Evaluation<'_> {
     fn cause(&self) -> Cause {
         let header = self.recording.header;
         Cause {
-            id_prefix: Cause::prefix_of(self.id),
+            id_prefix: IdPrefix::of(self.id),
             thunk: self.submitted.clone(),
             build: header.and_then(|header| header.build),
             caller: header.and_then(|header| header.caller.clone()),
@@ -200,7 +201,7 @@ impl Evaluation<'_> {
         }
         let by_position = || codec::encode_value_within(argument, usize::MAX).ok();
         let encoded = codec::call::by_name(argument).or_else(by_position).unwrap_or_default();
-        self.recording.audited.push((name.to_owned(), encoded));
+        self.recording.audited.push((Value::new(name), encoded));
     }
 
     /// The time of the snapshot, for a query that reads the history of a row of `table`.

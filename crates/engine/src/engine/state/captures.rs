@@ -13,7 +13,7 @@ use crate::executor::{Exchange, Known, SnapshotError, as_seen_by, read_in};
 use crate::replica::ReplicaState;
 use plimsoll_core::capture::{Capture, CaptureRequest, CaptureResponse, Found, Listed, Original, Read, choose_latest};
 use plimsoll_core::groups::Route;
-use plimsoll_core::id::{GroupId, TransactionId};
+use plimsoll_core::id::{GroupId, IdPrefix, TransactionId};
 use plimsoll_core::key::{Direction, Key, KeyRange};
 use plimsoll_core::limits::REPLAYED_CALLS_MAX;
 use plimsoll_core::thunk::{Registry, Resolve, View};
@@ -23,6 +23,9 @@ use plimsoll_store::{History, Portion, Versions, hurry};
 
 /// How many recent records are copied at a time, while the worker may be waiting for their lock.
 const RECORDS_AT_ONCE: usize = 1_024;
+
+/// How many records are listed for the beginning of an id.
+const COMPLETIONS_MAX: usize = 256;
 
 /// Why a replica does not run a record again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -85,6 +88,7 @@ impl<S: ReplicaState> RecentCalls<'_, S> {
                 .map(CaptureResponse::Listed)
                 .map_err(|why| why.to_string()),
             CaptureRequest::Latest(count) => Ok(CaptureResponse::Listed(self.latest(*count))),
+            CaptureRequest::Complete(prefix) => Ok(CaptureResponse::Listed(self.beginning_with(*prefix))),
             // The shell keeps those.
             CaptureRequest::Panics => Ok(CaptureResponse::Panics(Vec::new())),
             CaptureRequest::Capture(at) => self.capture(*at).map(Box::new).map(CaptureResponse::Captured),
@@ -124,6 +128,19 @@ impl<S: ReplicaState> RecentCalls<'_, S> {
             Some(why) if listed.is_empty() => Err(why),
             _ => Ok(listed),
         }
+    }
+
+    fn beginning_with(&self, prefix: IdPrefix) -> Vec<Listed> {
+        let mut listed = Vec::new();
+        for replica in self.replicas() {
+            for (at, record) in newest_first(&replica) {
+                // A client chooses its ids, and may let them all begin alike.
+                if IdPrefix::of(record.transaction.first_id()) == prefix && listed.len() < COMPLETIONS_MAX {
+                    listed.push(listing(at, &record.transaction));
+                }
+            }
+        }
+        listed
     }
 
     fn latest(&self, count: usize) -> Vec<Listed> {

@@ -51,6 +51,17 @@ pub(crate) fn timestamp_in(key: &Key, row: &Key) -> Option<Timestamp> {
     if row_in(key)? != row.as_bytes() {
         return None;
     }
+    timestamp_at_end(key)
+}
+
+/// Whether this is an entry of the transaction at `at`. No earlier one has written that key.
+#[inline]
+pub fn is_entry_at(key: &Key, at: Timestamp) -> bool {
+    row_in(key).is_some() && timestamp_at_end(key) == Some(at)
+}
+
+#[inline]
+fn timestamp_at_end(key: &Key) -> Option<Timestamp> {
     let (rest, node) = key.as_bytes().split_last_chunk()?;
     Some(Timestamp {
         hlc: Hlc::from_bits(u64::from_be_bytes(*rest.last_chunk()?)),

@@ -26,7 +26,7 @@ pub fn place_of(key: &Key, value: &Value, at: Hlc) -> Option<Key> {
         .max(at)
         .plus(COLLECTED_AFTER);
     let (due, hash) = (due.bits().to_be_bytes(), xxh3_128(key.as_bytes()).to_be_bytes());
-    Some(Key::new([&SYSTEM_PREFIX[..], QUEUE, &due, &hash].concat()))
+    Some(Key::joined([&SYSTEM_PREFIX, QUEUE, &due, &hash]))
 }
 
 /// When the value at a place is to be collected; `None` if the key is no place.

@@ -9,7 +9,7 @@ use super::computed::Computed;
 use super::digest::DigestFold;
 use super::outcomes::Outcomes;
 use super::serial::SerialExecutor;
-use plimsoll_core::key::{Direction, KeyRange};
+use plimsoll_core::key::{Direction, KeyRange, history};
 use plimsoll_core::thunk::{Order, Registry, expiry, restore};
 use plimsoll_store::versions::{DiskVersions, Flush, FlushReport, Flushed, FlushedVersions, Standing};
 use plimsoll_store::{History, Portion, StoreError, Versions};
@@ -67,6 +67,7 @@ impl SerialExecutor<DiskVersions> {
                     .iter()
                     .filter(|range| self.versions.deletes_each(range))
                     .for_each(scan),
+                _ if history::is_entry_at(key, at) => {}
                 _ if expiry::place_of(key, value, at.hlc).is_some() => drop(self.versions.get(key, at)),
                 _ => {}
             }

@@ -42,6 +42,8 @@ pub struct SerialExecutor<V> {
     recent: Mutex<Recent>,
     /// How many transactions may have changed the schedule since this executor began.
     pub(super) schedule_changes: u64,
+    /// When a place is due that is certainly in the queue of expiries, and has counted as a change.
+    pub(super) queued_expiry: Option<Hlc>,
     /// What the last applied switch has stored. Nothing is evaluated behind one before it is
     /// applied.
     pub(crate) active: Option<Arc<Active>>,
@@ -158,6 +160,7 @@ impl<V: Versions> SerialExecutor<V> {
             feeds: Feeds::default(),
             recent: Mutex::default(),
             schedule_changes: 0,
+            queued_expiry: None,
             active: None,
             switched_at: Hlc::ZERO,
             is_fenced: false,
@@ -169,6 +172,7 @@ impl<V: Versions> SerialExecutor<V> {
 
     /// Takes from the versions what the executor keeps at hand.
     pub(crate) fn read_marks(&mut self) {
+        self.queued_expiry = None;
         for key in [Restoring::key(), Active::key()] {
             if let Some(mark) = self.versions.get(&key, self.applied()) {
                 self.obey(mark.timestamp, &key, &mark.value);

@@ -19,7 +19,7 @@ use super::outcomes::Outcomes;
 use super::serial::SerialExecutor;
 use plimsoll_core::handoff::{Batch, Evaluated};
 use plimsoll_core::id::TransactionId;
-use plimsoll_core::key::{Direction, Key, KeyRange, Value};
+use plimsoll_core::key::{Direction, Key, KeyRange, Value, history};
 use plimsoll_core::limits::VERSION_RETENTION;
 use plimsoll_core::record::legacy;
 use plimsoll_core::thunk::build::Active;
@@ -250,7 +250,7 @@ impl<V: Versions> SerialExecutor<V> {
         }
         let (mut changes_schedule, mut may_move_fence) = (false, false);
         for (key, value) in writes {
-            changes_schedule |= key.as_bytes().starts_with(OWN_PREFIX.as_bytes());
+            changes_schedule |= key.as_bytes().starts_with(OWN_PREFIX.as_bytes()) && history::row_in(&key).is_none();
             may_move_fence |= restore::may_move_fence(&key);
             self.recent_mut().note(at, &key, value.as_ref());
             if let Some(place) = value.as_ref().and_then(|value| expiry::place_of(&key, value, at.hlc)) {
@@ -276,13 +276,23 @@ impl<V: Versions> SerialExecutor<V> {
     /// Gives a key that is about to be written its place in the queue of expiries, instead of the
     /// one that it has.
     fn enqueue(&mut self, key: &Key, place: Key, at: Timestamp) {
-        let before = self.versions.get(key, at);
+        let before = match history::is_entry_at(key, at) {
+            true => None,
+            false => self.versions.get(key, at),
+        };
         let before = before.and_then(|before| expiry::place_of(key, &before.value, before.timestamp.hlc));
         if let Some(before) = before.filter(|before| *before != place) {
             self.versions.put(before, at, None);
+            self.queued_expiry = None;
+        }
+        // Only the head of the queue is part of the schedule, and each change of that costs the
+        // worker two scans. Most places come behind one that is there already.
+        let due = expiry::due_at(&place);
+        if self.queued_expiry.is_none() || due < self.queued_expiry {
+            self.queued_expiry = due;
+            self.schedule_changes += 1;
         }
         self.versions.put(place, at, Some(Value::new(key.as_bytes())));
-        self.schedule_changes += 1;
     }
 
     /// Carries out the order in a write, if it is one.
@@ -293,10 +303,12 @@ impl<V: Versions> SerialExecutor<V> {
                 for (place, _) in self.versions.scan(&head, at, usize::MAX, Direction::Forward) {
                     self.versions.put(place, at, None);
                 }
+                self.queued_expiry = None;
                 self.schedule_changes += 1;
             }
             Some(Order::Delete(ranges)) => {
                 ranges.iter().for_each(|range| self.versions.delete_range(range, at));
+                self.queued_expiry = None;
                 self.schedule_changes += 1;
                 // Watches find the deleted keys in the versions.
                 self.recent_mut().clear();

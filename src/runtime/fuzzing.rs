@@ -11,15 +11,16 @@ use super::remote::legacy;
 use super::remote::status::{Part, StatusQuery};
 use super::remote::wire::{CallRequest, Purpose, QuorumAttempt, Request, Response, admit, decode, encode};
 use crate::net::{Address, Caller, Protocol};
+use plimsoll_core::capture::{CaptureRequest, CaptureResponse, Found, Read};
 use plimsoll_core::encoding::{Decode, Encode};
-use plimsoll_core::id::{GenesisId, NodeId, TransactionId};
+use plimsoll_core::id::{GenesisId, GroupId, NodeId, TransactionId};
 use plimsoll_core::key::{Key, KeyRange, Value};
 use plimsoll_core::query::Scan;
 use plimsoll_core::record::Submitted;
 use plimsoll_core::role::{Client, Scope};
 use plimsoll_core::thunk::Registry;
 use plimsoll_core::thunk::query::{Basis, Queried};
-use plimsoll_core::time::Hlc;
+use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Footprint, ThunkId, Transaction};
 use plimsoll_engine::engine::{Callee, DryRunResult};
 use plimsoll_protocol::{Change, Query, ReadMode, Refusal, Reply};
@@ -82,6 +83,11 @@ fn take_response(response: Response) {
     match response {
         Response::Reply(Reply::Refused(refusal)) => drop(refusal.to_string()),
         Response::Directory(told) => merge(told),
+        Response::Captured(response) => {
+            if let CaptureResponse::Captured(capture) = *response {
+                drop(capture.to_string());
+            }
+        }
         _ => {}
     }
 }
@@ -121,6 +127,11 @@ pub fn requests(transactions: impl IntoIterator<Item = (ThunkId, Value)>) -> Vec
         Request::Silent(vec![NodeId::new(3)]),
         Request::Directory(known()),
         Request::Genesis,
+        Request::Capture(Box::new(CaptureRequest::Read {
+            below: Timestamp::last_at(Hlc::from_bits(1 << 40)),
+            group: GroupId::FIRST,
+            read: Read::Key("a".into()),
+        })),
     ];
     let purposes = [
         Purpose::Submit { partition: None },
@@ -173,7 +184,11 @@ pub fn responses() -> Vec<Vec<u8>> {
     let in_each_version = |response: Response| {
         [Protocol::Current, Protocol::Earlier].map(|protocol| encode_response(protocol, response.clone()))
     };
-    responses.into_iter().flat_map(in_each_version).collect()
+    let mut encoded = Vec::from_iter(responses.into_iter().flat_map(in_each_version));
+    // 0.5.0 has no captures.
+    let found = CaptureResponse::Found(Found::CatalogValue(Some("a".into())));
+    encoded.push(encode(&Response::Captured(Box::new(found))));
+    encoded
 }
 
 fn known() -> Directory {

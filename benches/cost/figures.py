@@ -4,6 +4,7 @@
     figures.py print [FIGURE ...]    prints the table of the callgrind profiles in the current directory
     figures.py groups                compares the profiles in the directories 1 and 4
     figures.py latency               prints the counts of a few clients, and fails if one exceeds its limit
+    figures.py features              prints what a total and a history add to a write, and fails beyond the limits
     figures.py compare OLD NEW       fails if the instructions of a figure have risen by 3 % or more
 """
 
@@ -29,6 +30,8 @@ LATENCY_LIMITS = {
     ("update_64", "syncs"): 0.07,
     ("update_64", "instructions"): 117_000,
 }
+# As multiples of the same write in a plain table.
+FEATURE_LIMITS = {("total", "update"): 1.25, ("total", "insert"): 1.25, ("history", "update"): 1.5}
 
 
 def calls_of(profile: str, names: str) -> list[tuple[int, int]]:
@@ -38,9 +41,10 @@ def calls_of(profile: str, names: str) -> list[tuple[int, int]]:
     return [(int(times), int(cost)) for callee, times, cost in sites if callee in ids]
 
 
-def print_table(wanted: list[str]) -> None:
+def read_counts() -> tuple[dict[tuple[str, str], list[int]], dict[tuple[str, str], int]]:
+    """For each process and figure, the columns of the table, and the number of operations."""
     counts: dict[tuple[str, str], list[int]] = {}
-    sizes: dict[str, int] = {}
+    sizes: dict[tuple[str, str], int] = {}
     for path in sorted(Path().glob("counts.*.*"), key=lambda path: int(path.suffix[1:])):
         profile = path.read_text()
         who, name, operations, idle, wakes, calls, *_ = re.findall(r"Client Request: (.*)", profile)[0].split()
@@ -48,10 +52,34 @@ def print_table(wanted: list[str]) -> None:
         total = int(re.findall(r"^totals: (\d+)", profile, re.MULTILINE)[0])
         found = [total - merges, sum(times for times, _ in calls_of(profile, ALLOCATORS)), int(wakes), int(calls)]
         counts[who, name] = [count - off for count, off in zip(found, counts.get((who, idle), [0] * 4))] + [merges]
-        if (who == "sqlite" or name == "order") and (name in wanted or not wanted):
-            sizes[name] = int(operations)
+        sizes[who, name] = int(operations)
         if keep := os.environ.get("KEEP"):
             shutil.copy(path, f"{keep}/{who}.{name}")
+    return counts, sizes
+
+
+def print_features() -> None:
+    counts, sizes = read_counts()
+    print(f"{'figure':18}instructions  allocations   merges   times")
+    over = []
+    for (kind, name), size in sizes.items():
+        if size > 0:
+            instructions, allocations, _, _, merges = (count / size for count in counts[kind, name])
+            times = counts[kind, name][0] / counts["plain", name][0]
+            print(f"{f'{kind}.{name}':18}{instructions:12.0f}{allocations:13.1f}{merges:9.0f}{times:8.2f}")
+            if times > FEATURE_LIMITS.get((kind, name), times):
+                over.append(f"{kind}.{name} > {FEATURE_LIMITS[kind, name]}")
+    if over:
+        sys.exit(f"above their limits: {', '.join(over)}")
+
+
+def print_table(wanted: list[str]) -> None:
+    counts, operations = read_counts()
+    sizes = {
+        name: size
+        for (who, name), size in operations.items()
+        if (who == "sqlite" or name == "order") and (name in wanted or not wanted)
+    }
     print(f"{'figure':18}instructions  allocations  wake-ups  syscalls   merges  SQLite's   times  of which client, nodes")
     for part, processes in PROCESSES.items():
         if (processes[0], "load") in counts:
@@ -131,6 +159,8 @@ if __name__ == "__main__":
             print_groups()
         case ["latency"]:
             print_latency()
+        case ["features"]:
+            print_features()
         case ["compare", before, after]:
             compare(read_instructions(before), read_instructions(after))
         case _:

@@ -20,6 +20,7 @@ mod binding;
 mod cluster;
 #[path = "../shared/fallible.rs"]
 mod fallible;
+mod features;
 mod latency;
 mod meter;
 mod orders;
@@ -44,6 +45,7 @@ async fn main() -> Fallible {
     match &Vec::from_iter(arguments.iter().map(String::as_str))[..] {
         ["node", number, nodes] => serve(number.parse()?, nodes.parse()?).await,
         ["tenants", groups] => tenants::run(groups.parse()?).await,
+        ["features"] => features::run().await,
         ["latency"] => latency::run().await,
         ["cluster", ..] => Ours::cluster(3, 1)?.run().await,
         ["embedded", ..] => Ours(Vec::new()).run().await,

@@ -1,6 +1,7 @@
 //! The thunks and queries that `typed` adds to the users.
 
 use plimsoll::prelude::*;
+use serde::{Deserialize, Serialize};
 
 use crate::users::{AddUsers, PAGE, User};
 
@@ -31,4 +32,31 @@ pub(crate) fn balance(db: &mut Evaluation<'_>, id: u64) -> Result<Option<i64>, A
     Ok(User::load(db, id)?.map(|user| user.balance))
 }
 
-pub(crate) type Thunks = (AddUsers, PayIn);
+#[derive(Serialize, Deserialize, Row)]
+#[row(table = "payments", key = id, total(cents, by = month))]
+pub(crate) struct Payment {
+    id: u64,
+    customer: u64,
+    month: String,
+    cents: u32,
+}
+
+#[thunk]
+pub(crate) fn add_payment(
+    tx: &mut Evaluation<'_>,
+    id: u64,
+    customer: u64,
+    month: &str,
+    cents: u32,
+) -> Result<(), Abort> {
+    let month = month.to_owned();
+    Payment {
+        id,
+        customer,
+        month,
+        cents,
+    }
+    .save(tx)
+}
+
+pub(crate) type Thunks = (AddUsers, PayIn, AddPayment);

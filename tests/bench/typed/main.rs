@@ -7,6 +7,7 @@
 //! - `index_build`: rows a second for one more index, without the time of a plain restart.
 //! - `bytes`: what a row and its entries take on disk. Its ratio is the peer's by ours.
 //! - `live`: Plimsoll with live queries beside Plimsoll without.
+//! - `report`: the time and memory of one query over all rows. Name it alone, after `embedded`.
 
 #![allow(clippy::disallowed_methods, reason = "a benchmark has clocks and processes")]
 
@@ -20,6 +21,7 @@ mod fallible;
 mod live;
 mod ours;
 mod postgres;
+mod report;
 #[path = "../shared/setting.rs"]
 mod setting;
 mod sqlite;
@@ -139,6 +141,8 @@ async fn main() -> Fallible {
     let arguments = Vec::from_iter(std::env::args().skip(1));
     match &Vec::from_iter(arguments.iter().map(String::as_str))[..] {
         ["node", number, is_next] => serve(number.parse()?, is_next.parse()?).await,
+        ["embedded", "report"] => report::run().await,
+        ["report"] => report::measure().await,
         ["cluster", named @ ..] => compare("cluster", named, &mut Postgres::default()).await,
         ["embedded", named @ ..] => compare("embedded", named, &mut Sqlite::default()).await,
         _ => Err("start this with benches/typed/run".into()),

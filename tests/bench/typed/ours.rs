@@ -29,6 +29,7 @@ pub(crate) async fn serve(own: u32, is_next: bool) -> Fallible {
     } else {
         node.table(User::TABLE)
     }
+    .table(Payment::TABLE)
     .thunks::<Thunks>()
     .query::<Neighbours>()
     .query::<Balance>()
@@ -204,6 +205,10 @@ impl Ours {
                 .await
                 .map(|_| Vec::new())?,
             Call::Insert => db.submit(&add_users([user(id)])).await.map(|_| Vec::new())?,
+            Call::Payment => {
+                db.submit(&add_payment(id, random.below(*ROWS), MONTH, CENTS)).await?;
+                Vec::new()
+            }
             Call::Hot | Call::Mix => unreachable!(),
         })
     }
@@ -269,6 +274,12 @@ impl Ours {
             found = (found.0 + 1, found.1 + row.balance as u64);
         }
         self.tally.check("Plimsoll", found)?;
+        if self.tally.payments > 0 {
+            let total = self.db.total(STRICT, Payment::CENTS_BY_MONTH, MONTH).await?;
+            self.tally.check_total("Plimsoll", (total.count, total.sum))?;
+            let found = self.db.check_indexes("payments").await?;
+            ensure!(found.rows == total.count && found.faults == 0, "payments: {found:?}");
+        }
         self.check_indexes(2).await
     }
 }

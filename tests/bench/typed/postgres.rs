@@ -9,6 +9,23 @@ use crate::users::{PAGE, User, user};
 use crate::users_in_sql::COLUMNS;
 use crate::workload::*;
 
+/// The total that `#[row(total(cents, by = month))]` keeps.
+const PAYMENTS: &str = "
+    drop table if exists payments, totals;
+    create table payments (id bigserial primary key, customer bigint not null, month text not null, cents int not null);
+    create table totals (month text primary key, payments bigint not null, cents bigint not null) with (fillfactor = 10);
+    create or replace function keep_total() returns trigger language plpgsql as $$ begin
+        if tg_op <> 'INSERT' then
+            update totals t set payments = t.payments - 1, cents = t.cents - old.cents where t.month = old.month;
+        end if;
+        if tg_op <> 'DELETE' then
+            insert into totals as t values (new.month, 1, new.cents)
+            on conflict (month) do update set payments = t.payments + 1, cents = t.cents + excluded.cents;
+        end if;
+        return null;
+    end $$;
+    create trigger keep_total after insert or update or delete on payments for each row execute function keep_total()";
+
 fn output_of(command: &mut Command) -> Fallible<String> {
     let output = command.output()?;
     ensure!(
@@ -58,6 +75,7 @@ impl Postgres {
             Call::Update => "update users set balance = balance + 1 where id = :id returning balance".into(),
             Call::Move | Call::Hot => "update users set balance = balance + 1, city = 'city-' || :city::text where id = :id returning balance".into(),
             Call::Insert => "insert into users select n, 'user' || n || '@example.org', 'city-' || :city::text, 'Name ' || n, 0, n from nextval('ids') n".into(),
+            Call::Payment => format!("insert into payments (customer, month, cents) values (:id, '{MONTH}', {CENTS})"),
             Call::Scan | Call::Mix => unreachable!(),
         };
         let rows = if call == Call::Hot { HOT_ROWS } else { *ROWS };
@@ -87,7 +105,7 @@ impl Peer for Postgres {
             *ROWS
         )])?;
         let rate = Self::timed("\\copy users from users.tsv")?;
-        Self::sql(&["vacuum analyze users"])?;
+        Self::sql(&["vacuum analyze users", PAYMENTS])?;
         // pgbench does not look at results.
         for (call, rows) in [
             (Call::Get, 1),
@@ -142,6 +160,13 @@ impl Peer for Postgres {
         match call {
             Call::Update | Call::Move | Call::Hot => self.0.paid += calls,
             Call::Insert => self.0.inserted += calls,
+            Call::Payment => {
+                self.0.payments += calls;
+                let total = Self::sql(&["select 'count ' || payments || ' sum ' || cents from totals"])?;
+                let count = number_after(&total, "count ")? as u64;
+                self.0
+                    .check_total("PostgreSQL", (count, number_after(&total, "sum ")? as i128))?;
+            }
             // pgbench's counts for each script are not exact.
             Call::Mix => self.0.paid = found.1.clamp(self.0.paid + calls / 10, self.0.paid + calls / 3),
             _ => {}

@@ -57,7 +57,7 @@ impl Peer for Sqlite {
                     users.insert(user(id));
                     Vec::new()
                 }
-                Call::Move | Call::Hot | Call::Mix => unreachable!(),
+                Call::Move | Call::Hot | Call::Mix | Call::Payment => unreachable!(),
             };
             self.1.count(call, id, &rows)?;
         }

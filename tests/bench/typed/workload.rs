@@ -13,6 +13,8 @@ pub(crate) const BATCH: u64 = 1_000;
 pub(crate) const CITIES: u64 = 1_000;
 pub(crate) const SCANNED: u64 = 1_000;
 pub(crate) const HOT_ROWS: u64 = 10;
+pub(crate) const MONTH: &str = "2022-06";
+pub(crate) const CENTS: u32 = 499;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Call {
@@ -36,6 +38,8 @@ pub(crate) enum Call {
     /// Like `Move`, but all clients share [`HOT_ROWS`] rows.
     Hot,
     Insert,
+    /// Inserts a payment of [`CENTS`] into [`MONTH`], in a table with a total by month.
+    Payment,
 }
 
 pub(crate) const CLUSTER: &[(&str, Call, usize)] = &[
@@ -52,6 +56,7 @@ pub(crate) const CLUSTER: &[(&str, Call, usize)] = &[
     ("move_64", Call::Move, 64),
     ("hot_64", Call::Hot, 64),
     ("insert_64", Call::Insert, 64),
+    ("total_64", Call::Payment, 64),
 ];
 
 /// Measured only when it is named. It is what a get costs without a word among the nodes.
@@ -92,7 +97,7 @@ impl Random {
             ),
             Call::Scan => (call, self.below(*ROWS - SCANNED)),
             Call::Hot => (Call::Move, self.below(HOT_ROWS)),
-            Call::Insert => (call, *ROWS + INSERTED.fetch_add(1, Relaxed)),
+            Call::Insert | Call::Payment => (call, *ROWS + INSERTED.fetch_add(1, Relaxed)),
             _ => (call, self.below(*ROWS)),
         }
     }
@@ -104,6 +109,7 @@ pub(crate) struct Tally {
     pub(crate) calls: u64,
     pub(crate) paid: u64,
     pub(crate) inserted: u64,
+    pub(crate) payments: u64,
 }
 
 impl Tally {
@@ -126,6 +132,7 @@ impl Tally {
             calls: 1,
             paid: matches!(call, Call::Update | Call::Move).into(),
             inserted: (call == Call::Insert).into(),
+            payments: (call == Call::Payment).into(),
         });
         Ok(())
     }
@@ -135,7 +142,17 @@ impl Tally {
             calls: self.calls + other.calls,
             paid: self.paid + other.paid,
             inserted: self.inserted + other.inserted,
+            payments: self.payments + other.payments,
         };
+    }
+
+    pub(crate) fn check_total(self, who: &str, found: (u64, i128)) -> Fallible {
+        let right = (self.payments, i128::from(self.payments) * i128::from(CENTS));
+        ensure!(
+            found == right,
+            "{who} has the total (count, sum) {found:?}, and has acknowledged {right:?}"
+        );
+        Ok(())
     }
 
     pub(crate) fn check(self, who: &str, found: (u64, u64)) -> Fallible {

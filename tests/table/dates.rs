@@ -6,6 +6,7 @@ use std::str::FromStr;
 use chrono::{DateTime, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime, Timelike, Utc};
 use jiff::{Timestamp, civil};
 use plimsoll::prelude::*;
+use plimsoll::table::Definition;
 use plimsoll_core::codec::Datum;
 use plimsoll_core::codec::notation::{Notation, NotationError};
 use plimsoll_core::table::KeyType;
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::laws::{check_bytes, check_one, check_two, encoding};
 use super::{STRICT, also_with_groups, builder};
+use crate::stepped::Stepped;
 
 fn parsed<T: FromStr<Err: Debug>>(text: &str) -> T {
     text.parse().unwrap()
@@ -307,6 +309,36 @@ async fn a_row_with_a_decimal_keeps_a_new_field_through_a_rollback() {
     let db = later().await.unwrap();
     assert_eq!(db.row(STRICT, DATED_FEES, 1).await.unwrap(), Some(fee("2.5")));
     db.shutdown().await;
+}
+
+/// The same type name and the same outline up to the date, whatever `$last` is.
+macro_rules! booking {
+    ($last:ty) => {{
+        #[derive(Serialize, Deserialize)]
+        struct Booking {
+            day: NaiveDate,
+            price: Option<Decimal>,
+            made: (Timestamp, civil::Time, DateTime<Utc>),
+            last: $last,
+        }
+        Definition::from(Table::<u8, Booking>::new("bookings"))
+    }};
+}
+
+#[test]
+fn another_build_checks_rows_with_dates_only_if_their_type_may_have_changed() {
+    let [first, narrowed, opaque] = [booking!(u64), booking!(u8), booking!(Datum)];
+    assert_eq!(first.thunk(), narrowed.thunk());
+    let mut rows = Stepped::at(7);
+    rows.deploy(&first).unwrap();
+    let state = rows.state(&first);
+    assert!(!first.may_differ_unseen(&state) && !first.needs_check(&state, 77));
+    for other in [&narrowed, &opaque] {
+        assert!(other.may_differ_unseen(&state) && other.needs_check(&state, 77));
+    }
+    // That type may write rows which the first would misread.
+    rows.deploy(&narrowed).unwrap();
+    assert!(first.may_differ_unseen(&rows.state(&first)));
 }
 
 also_with_groups!(rows_are_keyed_and_indexed_by_dates_and_decimals);

@@ -180,7 +180,7 @@ impl Plimsoll {
             }
         }
         if let Some(stored) = stored.as_ref().filter(|stored| own.is_unchanged_in(stored)) {
-            if table.is_opaque() && stored.problems.is_empty() {
+            if table.may_differ_unseen(stored) && stored.problems.is_empty() {
                 let checked = self.check_rows(table, stored, ReadMode::Strict).await?;
                 plan.refusals.extend(checked.err().into_iter().flatten());
             }

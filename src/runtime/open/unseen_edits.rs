@@ -58,8 +58,7 @@ pub(super) async fn check_type(database: &Plimsoll, table: &Definition) -> Resul
     {
         checked.map_err(refused)?;
     }
-    if table.is_opaque()
-        && own.is_unchanged_in(&state)
+    if own.is_unchanged_in(&state)
         && own.needs_check(&state)
         && state.is_settled()
         && state.problems.is_empty()
@@ -116,7 +115,7 @@ async fn misread_rows(database: &Plimsoll) -> Result<Option<String>, ReadError> 
         let stored = row.map(|row| TABLES.decode_value(&key, &row.value)).transpose()?;
         // A table with problems needs a deploy to correct it, and the switch refuses an unsafe one.
         if let Some(stored) = stored.filter(|stored| stored.problems.is_empty())
-            && (table.is_opaque() || database.own(table).renames_key(&stored))
+            && (table.may_differ_unseen(&stored) || database.own(table).renames_key(&stored))
             && let Ok(after) = table.applied_to(Some(stored))
             && let Err(problems) = database.check_rows(table, &after, ReadMode::Snapshot).await?
         {

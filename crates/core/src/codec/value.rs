@@ -29,7 +29,7 @@ pub mod probe;
 pub(super) mod raw;
 mod read;
 pub(super) mod row;
-pub(super) mod sample;
+pub(crate) mod sample;
 pub(super) mod scalar;
 pub(crate) mod shape;
 pub(super) mod shortcuts;

@@ -91,19 +91,44 @@ impl Definition {
         Schema::of(state).is_some() && self.is_unchanged_in(state)
     }
 
-    /// Whether only the stored rows can show that their type has changed.
-    pub fn is_opaque(&self) -> bool {
-        self.is_opaque
+    /// Whether only the stored rows can show that their type is still that of this `state`.
+    pub fn may_differ_unseen(&self, state: &TableState) -> bool {
+        let is_checked = |schema: Schema| self.notated_outline.is_some() && schema.checked_by == self.build_of(0);
+        self.is_opaque && !Schema::of(state).is_some_and(is_checked)
     }
 
     /// Tells apart the builds of a program, as far as they may differ in an opaque type of the
-    /// rows.
+    /// rows. If the whole outline is known, all builds with that outline count as one.
     pub fn build_of(&self, program: u64) -> u64 {
         if self.is_opaque {
-            xxh3_64_with_seed(self.rows.type_name().as_bytes(), program)
+            xxh3_64_with_seed(
+                self.rows.type_name().as_bytes(),
+                self.notated_outline.unwrap_or(program),
+            )
         } else {
             0
         }
+    }
+
+    /// The build for a declaration that names the `given` one. A switch names none.
+    fn declaring_build(&self, given: u64) -> u64 {
+        match given == 0 && self.notated_outline.is_some() && codec::follows(Rules::Level7) {
+            true => self.build_of(0),
+            false => given,
+        }
+    }
+
+    /// Forgets that another build has checked the rows, because this one may write what that would
+    /// misread, and a later program may have that outline again. Returns whether one had.
+    pub(super) fn forget_other_check(&self, entry: &mut Entry, build: u64) -> bool {
+        if self.is_opaque
+            && codec::follows(Rules::Level7)
+            && let Some(schema) = &mut entry.schema
+            && schema.checked_by != self.declaring_build(build)
+        {
+            return std::mem::take(&mut schema.checked_by) != 0;
+        }
+        false
     }
 
     /// Whether that build may have changed the type unseen since the rows were checked.
@@ -135,6 +160,7 @@ impl Definition {
         by: &Declare,
     ) -> Result<Entry, Abort> {
         let mut entry = self.plan(stored.clone(), by).map_err(Abort::Refused)?;
+        self.forget_other_check(&mut entry, by.build);
         if let Some(stored) = stored.as_ref().filter(|stored| self.is_unchanged_in(stored))
             && !entry.lineage.has_present_type
         {
@@ -390,7 +416,7 @@ impl Definition {
             schema.is_rewriting &= !begins;
             schema.is_filling &= !begins;
             if begins || by.checked.is_some() {
-                schema.checked_by = by.build;
+                schema.checked_by = self.declaring_build(by.build);
             }
         }
         let new_samples: Vec<_> = self

@@ -15,6 +15,7 @@ use super::partition::Component;
 use super::row_key::RowKey;
 use super::schema::{Types, Variants};
 use super::{Indexing, KeyEnums, KeyType, Table, TableKey};
+use crate::codec::value::sample::notated_outline_of;
 use crate::codec::{self, Numbers, Outline, Samples};
 use crate::key::{Key, Value};
 use crate::limits::THUNK_NAME_BYTES_MAX;
@@ -60,6 +61,8 @@ pub struct Definition {
     pub(super) earlier_outlines: Vec<u64>,
     /// Whether the rows' type may change without a change of its outline.
     pub(super) is_opaque: bool,
+    /// If only dates, times and decimals make it opaque: the hash of its whole outline.
+    pub(super) notated_outline: Option<u64>,
     pub(super) samples: Vec<Value>,
     /// The same samples as level 3 encodes them.
     pub(super) former_samples: Vec<Value>,
@@ -82,6 +85,7 @@ where
             partition: table.partition,
             row_type: probed::<V>(),
             sample: codec::sample_with::<V>,
+            notated_outline: notated_outline_of::<V>,
         };
         Self {
             history_s: table.history_s,
@@ -101,6 +105,7 @@ struct Typed {
     partition: Option<fn() -> Component>,
     row_type: Probed,
     sample: fn(Numbers) -> Samples,
+    notated_outline: fn() -> Outline,
 }
 
 impl Definition {
@@ -127,6 +132,13 @@ impl Definition {
                 is_opaque: true,
             },
         ));
+        let mut notated_outline = None;
+        if outline.is_opaque
+            && let Ok(whole) = catch(typed.notated_outline)
+            && !whole.is_opaque
+        {
+            notated_outline = Some(whole.hash);
+        }
         let samples = || {
             let encoded = values
                 .iter()
@@ -175,6 +187,7 @@ impl Definition {
                 || typed.declared.iter().any(|index| index.derived.is_none()),
             earlier_outlines: earlier().map(|older| older.row_type.outline()).collect(),
             is_opaque: outline.is_opaque,
+            notated_outline,
             samples: samples(),
             former_samples: {
                 let _inexact = codec::inexactly();

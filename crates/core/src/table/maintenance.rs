@@ -96,7 +96,14 @@ impl Maintenance for Definition {
 
     fn switch(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
         match TABLES.get(evaluation, self.name)? {
-            Some(state) if self.is_adopted_in(&state) => self.check_unseen_change(evaluation, &state, 0),
+            Some(state) if self.is_adopted_in(&state) => {
+                self.check_unseen_change(evaluation, &state, 0)?;
+                let mut entry = Entry::unpack(state);
+                if self.forget_other_check(&mut entry, 0) {
+                    TABLES.put(evaluation, self.name, &entry.pack())?;
+                }
+                Ok(())
+            }
             _ => self.maintain(&Value::default(), evaluation, SWITCH_COST),
         }
     }

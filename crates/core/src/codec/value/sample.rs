@@ -5,6 +5,7 @@
 //! aliases and conversions. Types that check what they read, or ask what comes next, yield few
 //! samples or none.
 
+use std::any::type_name;
 use std::collections::BTreeMap;
 
 use serde::de::value::{Error, StrDeserializer};
@@ -14,6 +15,8 @@ use serde::de::{
 };
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::super::notation::Notation;
 
 type Names = &'static [&'static str];
 
@@ -65,10 +68,26 @@ pub fn outline_of<T: DeserializeOwned>() -> u64 {
     explore(Numbers::Extreme, &mut |sampler| T::deserialize(sampler).map(drop)).hash
 }
 
+/// The outline of `T` if its dates, times and decimals get texts that they accept, so that the
+/// parts behind them are reached. Logs and rows name the hash of [`outline_of`], so this cannot
+/// replace it.
+pub(crate) fn notated_outline_of<T: DeserializeOwned>() -> Outline {
+    explore_with(Numbers::SAFE, true, &mut |sampler| T::deserialize(sampler).map(drop))
+}
+
 /// Has a type `read` values until it has shown all its variants.
 pub(super) fn explore(numbers: Numbers, read: &mut dyn FnMut(&mut Sampler) -> Result<(), Error>) -> Outline {
+    explore_with(numbers, false, read)
+}
+
+fn explore_with(
+    numbers: Numbers,
+    knows_notations: bool,
+    read: &mut dyn FnMut(&mut Sampler) -> Result<(), Error>,
+) -> Outline {
     let mut sampler = Sampler {
         numbers,
+        knows_notations,
         ..Sampler::default()
     };
     let mut has_sample = false;
@@ -112,6 +131,7 @@ pub(super) struct Sampler {
     /// After a failure numbers are small, and each further one brings another text.
     failures: usize,
     numbers: Numbers,
+    knows_notations: bool,
     depth: usize,
     parts: usize,
     outline: Outline,
@@ -122,6 +142,22 @@ impl Sampler {
         self.outline.hash = words
             .iter()
             .fold(self.outline.hash, |hash, word| xxh3_64_with_seed(word.as_bytes(), hash));
+    }
+
+    /// The text for a `visitor` of a date, a time or a decimal, which makes a `value`.
+    fn notated(&mut self, visitor: &str, value: &str) -> Option<&'static str> {
+        if !self.knows_notations {
+            return None;
+        }
+        let notation = Notation::of_visitor(visitor, value)?;
+        self.note(&[value]);
+        Some(notation.example())
+    }
+
+    fn text(&mut self, visitor: &str, value: &str) -> &'static str {
+        self.note(&["text"]);
+        let made_up = TEXTS[self.failures.saturating_sub(1) % TEXTS.len()];
+        self.notated(visitor, value).unwrap_or(made_up)
     }
 
     fn has_room(&self) -> bool {
@@ -181,6 +217,9 @@ impl<'de> Deserializer<'de> for &mut Sampler {
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        if let Some(text) = self.notated(type_name::<V>(), type_name::<V::Value>()) {
+            return visitor.visit_str(text);
+        }
         self.outline.is_opaque = true;
         visitor.visit_unit()
     }
@@ -199,8 +238,7 @@ impl<'de> Deserializer<'de> for &mut Sampler {
     }
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        self.note(&["text"]);
-        visitor.visit_str(TEXTS[self.failures.saturating_sub(1) % TEXTS.len()])
+        visitor.visit_str(self.text(type_name::<V>(), type_name::<V::Value>()))
     }
 
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {

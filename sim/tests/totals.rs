@@ -1,5 +1,5 @@
-//! Totals and a reference are built while clients write, under the faults of the swarm. The kit
-//! compares them with the rows by itself.
+//! Totals and a reference are built and migrated while clients write and delete, under the faults
+//! of the swarm. The kit compares them with the rows by itself.
 
 use plimsoll::prelude::*;
 use plimsoll::table::catalog::TABLES;
@@ -9,7 +9,7 @@ use plimsoll_sim::kit::sometimes;
 use serde::{Deserialize, Serialize};
 
 /// The first rows are long, so that few of them make a build of several batches.
-const FIRST_ROWS: u64 = 24;
+const FIRST_ROWS: u64 = 36;
 const PADDING_BYTES: usize = 48 << 10;
 const OWNERS: u32 = 4;
 
@@ -57,8 +57,13 @@ fn owe(tx: &mut Evaluation<'_>, id: u64, owner: u32, cents: i64) -> Result<(), A
     let is_building = TABLES.get(tx, "dues")?.is_some_and(|table| table.building.is_some());
     sometimes("a write during the build", is_building);
     sometimes("a write after the build", !is_building);
-    if cents == 0 {
-        return Due::TABLE.delete(tx, id);
+    match cents {
+        0 => return Due::TABLE.delete(tx, id),
+        1 => return Due::TABLE.delete_later(tx, Due::TABLE.range(id..id + 2)),
+        // During the build this would wait, and keep its client from writing.
+        2 if !is_building => return Owner::TABLE.delete(tx, owner),
+        3 if owner < OWNERS => return Owner { id: owner }.save(tx),
+        _ => {}
     }
     let padding = Value::default();
     let saved = Due {
@@ -72,11 +77,18 @@ fn owe(tx: &mut Evaluation<'_>, id: u64, owner: u32, cents: i64) -> Result<(), A
     saved
 }
 
+fn add_interest(tx: &mut Evaluation<'_>, _: u64, due: Due) -> Result<(), Abort> {
+    let cents = due.cents + 1;
+    let padding = Value::default();
+    Due { cents, padding, ..due }.save(tx)
+}
+
 fn dues(kit: Kit, padding_bytes: usize) -> Kit {
     let kit = kit.clients(3).setup(fill_dues(padding_bytes));
-    kit.registered(Owner::TABLE).registered(Due::TABLE).workload(|random| {
+    let dues = Due::TABLE.migrating([("add-interest", add_interest)]).online();
+    kit.registered(Owner::TABLE).registered(dues).workload(|random| {
         let owner = random.below(u64::from(OWNERS) + 1) as u32;
-        owe(random.below(FIRST_ROWS + 4), owner, random.below(9) as i64 - 2)
+        owe(random.below(FIRST_ROWS + 4), owner, random.below(16) as i64 - 4)
     })
 }
 

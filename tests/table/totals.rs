@@ -1,7 +1,11 @@
 //! Totals: their readers, their exactness, and the tools that change their rows.
 
+use std::collections::BTreeMap;
+
 use plimsoll::prelude::*;
 use plimsoll::table::{Definition, IndexEntries, Total, Totals};
+use plimsoll_core::codec::Annexed;
+use plimsoll_core::table::checking::{check_shares, check_table};
 use plimsoll_core::thunk::administer::Administer;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
@@ -228,4 +232,99 @@ fn a_total_needs_level_7_and_a_faulty_row_fails_its_build() {
     rows.deploy(&Bill::TABLE.into()).unwrap();
     let told = rows.call(&tell_bills()).unwrap_err();
     assert!(told.contains("<79228162514264337593543950330 [1, 2] 0 0>"), "{told}");
+}
+
+#[derive(Serialize, Deserialize, Row)]
+#[row(table = "fares", key = id)]
+struct UnsummedFare {
+    id: u64,
+    month: String,
+    cents: Option<i64>,
+}
+
+#[derive(Serialize, Deserialize, Row)]
+#[row(table = "fares", key = id, total(cents, by = month), total)]
+struct Fare {
+    id: u64,
+    month: String,
+    cents: Option<i64>,
+}
+
+#[thunk]
+fn fill_fares(tx: &mut Evaluation<'_>, count: u64) -> Result<(), Abort> {
+    (0..count).try_for_each(|id| {
+        let month = "june".to_owned();
+        let cents = if id == 5 { None } else { Some(10) };
+        UnsummedFare { id, month, cents }.save(tx)
+    })
+}
+
+#[thunk]
+fn move_fare(tx: &mut Evaluation<'_>, id: u64) -> Result<(), Abort> {
+    let month = "july".to_owned();
+    let cents = Some(7);
+    Fare { id, month, cents }.save(tx)
+}
+
+fn check(rows: &Stepped, table: &Definition) {
+    let scan = |range: &KeyRange| {
+        let within = rows.rows.iter().filter(|(key, _)| range.contains(key));
+        BTreeMap::from_iter(within.map(|(key, value)| (key.clone(), value.clone())))
+    };
+    check_table(table.name(), &scan).unwrap();
+    check_shares(table, &scan).unwrap();
+}
+
+#[test]
+fn a_build_writes_no_row_and_counts_writes_on_both_sides_of_its_position_once() {
+    let mut rows = Stepped::at(7);
+    let summed = Definition::from(Fare::TABLE);
+    rows.deploy(&UnsummedFare::TABLE.into()).unwrap();
+    rows.call(&fill_fares(600)).unwrap();
+    let [_, written] = rows.clone().deploy_counting(&summed, "fares");
+    assert_eq!(written, 0);
+
+    // The declaration passes about 260 rows.
+    rows.declare(&summed).unwrap();
+    assert!(!rows.state(&summed).is_settled());
+    let delete = |ids: [u64; 2]| Administer::DeleteRows(ids.map(|id| Fare::TABLE.key(id)).into());
+    rows.call(&move_fare(0)).unwrap();
+    rows.call(&move_fare(599)).unwrap();
+    rows.call(&delete([1, 598])).unwrap();
+    rows.deploy(&summed).unwrap();
+    check(&rows, &summed);
+
+    rows.call(&move_fare(2)).unwrap();
+    rows.call(&delete([3, 5])).unwrap();
+    check(&rows, &summed);
+    let totals = Table::<String, Total>::new(Fare::CENTS_BY_MONTH.name());
+    for (month, count, sum) in [("june", 593, 5_930), ("july", 3, 21)] {
+        let key = totals.key(month);
+        let total = totals.decode_value(&key, &rows.rows[&key]).unwrap();
+        assert_eq!((total.count, total.sum), (count, sum));
+    }
+}
+
+#[test]
+fn a_build_of_decimal_totals_writes_no_row_and_a_missing_share_is_noticed() {
+    let mut rows = Stepped::at(7);
+    let summed = Definition::from(Bill::TABLE);
+    rows.deploy(&Unsummed::TABLE.into()).unwrap();
+    for (id, price) in [(1, "4.90"), (2, "-0.005"), (3, "4.1")] {
+        rows.call(&charge_unsummed(id, price)).unwrap();
+    }
+    let [_, written] = rows.deploy_counting(&summed, "bills");
+    assert_eq!(written, 0);
+    rows.call(&charge(3, "5", vec![("tea".to_owned(), 2)])).unwrap();
+    rows.call(&Administer::DeleteRows(vec![Bill::TABLE.key(2)])).unwrap();
+    check(&rows, &summed);
+    let told = rows.call(&tell_bills()).unwrap_err();
+    assert!(told.contains("<9.900 [3, 1] 1 2>"), "{told}");
+
+    let key = Bill::TABLE.key(3);
+    let unlisted = Annexed::of(rows.rows[&key].as_bytes()).unwrap().with(None, []);
+    rows.rows.insert(key, unlisted);
+    let scan =
+        |range: &KeyRange| BTreeMap::from_iter(rows.rows.clone().into_iter().filter(|row| range.contains(&row.0)));
+    assert!(check_shares(&summed, &scan).unwrap_err().contains("bills.by-line"));
 }

@@ -50,6 +50,7 @@ struct Derived<'a> {
     parent: Option<&'a Type>,
     is_optional: bool,
     begins_like_row: bool,
+    summed: Option<String>,
 }
 
 impl Derived<'_> {
@@ -62,7 +63,12 @@ impl Derived<'_> {
             parent,
             is_optional,
             begins_like_row,
+            summed,
         } = self;
+        let summed = summed.as_ref().map_or(
+            quote!(::core::option::Option::None),
+            |field| quote!(::core::option::Option::Some(#field)),
+        );
         // The parent may be the row itself, whose constant is being defined.
         let parent = parent.map_or(
             quote!(::core::option::Option::None),
@@ -76,6 +82,7 @@ impl Derived<'_> {
             parent: #parent,
             is_optional: #is_optional,
             begins_like_row: #begins_like_row,
+            summed: #summed,
         }))
     }
 }
@@ -199,7 +206,11 @@ impl Indexes {
                 }
                 let summed = types_of(total.summed.as_slice())?.pop();
                 let expanded = total.expand(table, &input.vis, summed, &types_of(&total.by)?, index.version.into());
+                let name_of = |field: &Ident| field.unraw().to_string();
+                let by = Vec::from_iter(total.by.iter().map(name_of));
                 let derived = Derived {
+                    fields: &by,
+                    summed: total.summed.as_ref().map(name_of),
                     begins_like_row: total.by.first().is_some_and(|field| Some(field) == first),
                     ..Derived::default()
                 };
@@ -314,6 +325,7 @@ impl Indexes {
             parent: index.parent.as_ref(),
             is_optional: is_option(types[0]),
             begins_like_row: false,
+            summed: None,
         };
         if let Some(parent) = &index.parent {
             let field = types[0];

@@ -42,7 +42,7 @@ use plimsoll::transaction::{Abort, ThunkId};
 use plimsoll::{Stage, Staging};
 use plimsoll_core::action::steps::StepOf;
 use plimsoll_core::record::Submitted;
-use plimsoll_core::table::checking::check_table;
+use plimsoll_core::table::checking::{check_shares, check_table};
 use plimsoll_engine::client::arguments;
 use plimsoll_workload::check::Verdict;
 use serde::de::DeserializeOwned;
@@ -250,10 +250,11 @@ impl Kit {
             finds_keys: true,
         });
         if table.has_totals_or_references() {
-            let name = table.name();
+            let checked = table.clone();
             self = self.invariant("indexes, totals and references agree with the rows", move |state| {
                 let owned = |(key, value): (&Key, &Value)| (key.clone(), value.clone());
-                check_table(name, &|range| state.range(range).map(owned).collect())
+                check_table(checked.name(), &|range| state.range(range).map(owned).collect())?;
+                check_shares(&checked, &|range| state.range(range).map(owned).collect())
             });
         }
         self.kinds.tables.add_registered(table.clone());

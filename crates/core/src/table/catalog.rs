@@ -178,7 +178,10 @@ pub(super) fn indexes_of(evaluation: &Evaluation<'_>, table: &'static str) -> Op
         return None;
     }
     let known = &mut evaluation.recent.borrow_mut().indexes;
-    if known.as_ref().is_none_or(|(known, _)| *known != table) {
+    if known
+        .as_ref()
+        .is_none_or(|(known, _)| !is_same_name(known.as_bytes(), table.as_bytes()))
+    {
         let Some(stored) = evaluation.catalog(&indexes_key(table)) else {
             evaluation.unindexed.set(table);
             return None;

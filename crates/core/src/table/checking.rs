@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::catalog::{TABLES, TableState};
-use super::index_rules::{IndexRules, Reference, TotalRule};
+use super::definition::Definition;
+use super::index_rules::{IndexRules, Reference, TotalRule, links_with, unlisted_shares};
+use super::own::OwnTable;
 use super::schema::{Lineage, dropped_indexes_in};
 use super::share::{Amount, Share, is_share};
 use super::sums::Total;
@@ -141,10 +143,13 @@ impl Sums {
         names.map(|name| range_of(name)).collect()
     }
 
-    /// Adds the shares that a stored row lists.
+    /// Adds the shares of a stored row.
     pub fn add(&mut self, row: &Value) {
-        let links = Annexed::of(row.as_bytes()).into_iter().flat_map(|row| row.link_bytes());
-        for Share { key, amount } in links.filter_map(Share::of) {
+        let Some(annex) = Annexed::of(row.as_bytes()) else {
+            return;
+        };
+        let unlisted = unlisted_shares(&self.rules, &annex);
+        for Share { key, amount } in links_with(&annex, &unlisted).filter_map(Share::of) {
             if self.rules.iter().any(|rule| rule.has_key(key)) {
                 let sum = Some(Amount::default());
                 let total = self.totals.entry(Key::new(key)).or_insert(Total { count: 0, sum });
@@ -221,8 +226,7 @@ pub type Scanned<'a> = &'a dyn Fn(&KeyRange) -> BTreeMap<Key, Value>;
 /// The first fault, in words.
 pub fn check_table(table: &str, scan: Scanned<'_>) -> Result<(), String> {
     let get = |key: &Key| scan(&KeyRange::new(key.clone(), key.next())).remove(key);
-    let key = TABLES.key(table);
-    let Some(Ok(state)) = get(&key).map(|stored| TABLES.decode_value(&key, &stored)) else {
+    let Some(state) = state_in(table, scan) else {
         return Ok(());
     };
     let expected = Expected::of(&state);
@@ -262,4 +266,33 @@ pub fn check_table(table: &str, scan: Scanned<'_>) -> Result<(), String> {
         sums.compare(&key, &stored).map_or(Ok(()), Err)?;
     }
     sums.missing().pop().map_or(Ok(()), Err)
+}
+
+/// Checks that the rows have the shares that the table's code gives them. [`check_table`] has no
+/// code, so it would accept a total that lacks a row together with that row's share.
+///
+/// # Errors
+///
+/// The first total that differs, in words.
+pub fn check_shares(table: &Definition, scan: Scanned<'_>) -> Result<(), String> {
+    let is_built = |state: &TableState| table.is_adopted_in(state) && state.building.is_none();
+    let Some(state) = state_in(table.name, scan).filter(|state| is_built(state) && state.problems.is_empty()) else {
+        return Ok(());
+    };
+    let own = OwnTable {
+        table,
+        build: 0,
+        program: 0,
+    };
+    let stale = own.stale_indexes(&state, &Vec::from_iter(scan(&range_of(table.name))));
+    match stale.iter().find(|index| table.rules.is_total(index)) {
+        Some(total) => Err(format!("a row has added to {total} what its rule does not give")),
+        None => Ok(()),
+    }
+}
+
+fn state_in(table: &str, scan: Scanned<'_>) -> Option<TableState> {
+    let key = TABLES.key(table);
+    let stored = scan(&KeyRange::new(key.clone(), key.next())).remove(&key)?;
+    TABLES.decode_value(&key, &stored).ok()
 }

@@ -44,7 +44,7 @@ pub struct Index {
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Derived {
-    /// The fields of the key, if the catalog can declare them. Otherwise it is empty.
+    /// The fields of the key. Of an index that the catalog cannot declare, it has none.
     pub fields: &'static [&'static str],
     pub is_unique: bool,
     pub is_sparse: bool,
@@ -55,6 +55,8 @@ pub struct Derived {
     pub is_optional: bool,
     /// Whether the key of a total begins with the same field as that of the row.
     pub begins_like_row: bool,
+    /// The field that a total sums, unless it only counts.
+    pub summed: Option<&'static str>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -214,11 +216,11 @@ impl IndexEntries {
     }
 
     /// Adds `amount` to the row's share of the total with this key.
-    pub(super) fn add_share(&mut self, index: &'static str, key: &Key, amount: Amount) {
+    pub(super) fn add_share(&mut self, index: &'static str, key: &[u8], amount: Amount) {
         let list = &mut **self.list.get_or_insert_default();
         let amount_at = |(link, _): &(Range<usize>, Entry)| {
             let share = Share::of(&list.keys[link.clone()])?;
-            (share.key == key.as_bytes()).then_some(share.amount)
+            (share.key == key).then_some(share.amount)
         };
         let mut all = list.entries.iter().enumerate();
         let earlier = all.find_map(|(position, entry)| Some((position, amount_at(entry)?)));
@@ -228,12 +230,11 @@ impl IndexEntries {
             sum = earlier.plus(amount);
         }
         let Some(amount) = sum else {
-            let fault = Abort::Malformed(format!("the total {key} would overflow"));
+            let fault = Abort::Malformed(format!("the total {} would overflow", Key::new(key)));
             self.fault.get_or_insert(Box::new(fault));
             return;
         };
         let start = list.keys.len();
-        let key = key.as_bytes();
         Share { key, amount }.append_to(&mut list.keys);
         let entry = Entry {
             index,

@@ -9,10 +9,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::key::encode_string;
-use super::share::is_share;
+use super::share::{Amount, Share, is_share};
 use super::{NAME_END, TableKey, begin};
 use crate::codec::{Annexed, Fields, Lent, Reusable, Scalar, Spares};
-use crate::key::{KEPT_BYTES_MAX, Key, KeyRange};
+use crate::key::{KEPT_BYTES_MAX, Key, KeyRange, with_buffer};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -52,6 +52,18 @@ pub(super) struct TotalRule {
     pub(super) is_decimal: bool,
     /// The table that has its entries again, in the order of their sums.
     pub(super) ranks: Option<String>,
+    /// `None` if only the table's code knows a row's share.
+    pub(super) share: Option<ShareRule>,
+}
+
+/// The share of a row that lists none in this total. A build leaves a share unlisted only if the
+/// table's code has given exactly this one, and other writes list all.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ShareRule {
+    /// It is unique, so the key has nothing but the fields.
+    pub(super) key: FieldRule,
+    /// The field with the amount; `None` if each row adds 1.
+    pub(super) summed: Option<String>,
 }
 
 /// An index on a field that holds the key of a row of `parent`.
@@ -100,6 +112,28 @@ impl IndexRules {
             }
         }
         implied
+    }
+
+    /// How many entries the rules yield from these fields; `None` unless each `is_wanted`.
+    #[inline]
+    pub(super) fn count_yielded(
+        &self,
+        row: &Key,
+        fields: Fields<'_>,
+        is_wanted: impl Fn(&[u8]) -> bool,
+    ) -> Option<usize> {
+        with_buffer(|key| {
+            let mut count = 0;
+            for rule in &self.fields {
+                key.clear();
+                match rule.append_key(row, fields, key) {
+                    Some(true) if is_wanted(key) => count += 1,
+                    Some(true) => return None,
+                    Some(false) | None => {}
+                }
+            }
+            Some(count)
+        })
     }
 
     /// The entries that a stored row has without listing them.
@@ -201,6 +235,18 @@ fn append_component(letter: u8, value: Scalar<'_>, out: &mut Vec<u8>) -> Option<
     Some(())
 }
 
+/// The number in a field. A decimal is stored as its text.
+pub(super) fn amount_of(value: Scalar<'_>) -> Option<Amount> {
+    let units = match value {
+        Scalar::None => 0,
+        Scalar::Signed(units) => units,
+        Scalar::Unsigned(units) => units.try_into().ok()?,
+        Scalar::Text(text) => return Amount::parse(str::from_utf8(text).ok()?),
+        _ => return None,
+    };
+    Some(Amount { units, scale: 0 })
+}
+
 /// The encoded components of the key of a row or an entry.
 #[inline]
 pub(super) fn without_name(key: &Key) -> &[u8] {
@@ -215,7 +261,42 @@ pub(super) fn within<'k>(name: &str, key: &'k [u8]) -> Option<&'k [u8]> {
     key.strip_prefix(name.as_bytes())?.strip_prefix(&[NAME_END])
 }
 
+/// The shares that a stored row has in these totals without listing them, in the form of links.
+pub(super) fn unlisted_shares(totals: &[TotalRule], annex: &Annexed<'_>) -> Vec<Vec<u8>> {
+    let mut shares = Vec::new();
+    for total in totals {
+        let mut listed = annex.link_bytes().filter_map(Share::of);
+        if !listed.any(|share| total.has_key(share.key)) {
+            shares.extend(total.share_in(annex.fields()));
+        }
+    }
+    shares
+}
+
+/// The links of a stored row, and then its [`unlisted_shares`].
+pub(super) fn links_with<'a>(annex: &Annexed<'a>, unlisted: &'a [Vec<u8>]) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+    annex.link_bytes().chain(unlisted.iter().map(Vec::as_slice))
+}
+
 impl TotalRule {
+    pub(super) fn has_key(&self, key: &[u8]) -> bool {
+        within(&self.name, key).is_some()
+    }
+
+    /// The share that follows from these fields of a row, in the form of a link.
+    pub(super) fn share_in(&self, fields: Fields<'_>) -> Option<Vec<u8>> {
+        let rule = self.share.as_ref()?;
+        let amount = match &rule.summed {
+            Some(name) => amount_of(fields.get(name.as_bytes())?)?,
+            None => Amount { units: 1, scale: 0 },
+        };
+        let mut key = Vec::new();
+        rule.key.append_key(&Key::default(), fields, &mut key)?;
+        let mut link = Vec::new();
+        Share { key: &key, amount }.append_to(&mut link);
+        Some(link)
+    }
+
     /// Its name, and that of its ranks.
     pub(super) fn names(&self) -> impl Iterator<Item = &String> {
         [&self.name].into_iter().chain(&self.ranks)

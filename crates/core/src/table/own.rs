@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::entries::{IndexEntries, Kind};
-use super::index_rules::IndexRules;
+use super::index_rules::{IndexRules, links_with, unlisted_shares};
 use super::schema::Lineage;
 use super::share::index_of;
 use crate::codec::Annexed;
@@ -77,7 +77,8 @@ impl OwnTable<'_> {
         let wanted = by_rule.iter().filter(|(_, entry)| entry.kind != Kind::Wrapped);
         let wanted = BTreeSet::from_iter(wanted.map(|(key, _)| key));
         let implied = rules.implied(key, &annex);
-        let mut held = BTreeSet::from_iter(annex.link_bytes());
+        let unlisted = unlisted_shares(&rules.totals, &annex);
+        let mut held = BTreeSet::from_iter(links_with(&annex, &unlisted));
         held.extend(implied.iter().map(|(key, _)| key));
         let differing = wanted.symmetric_difference(&held).filter_map(|link| index_of(link));
         differing.map(str::to_owned).collect()

@@ -1,6 +1,7 @@
 //! What the built-in thunks owe to totals and references when they delete a row.
 
 use super::catalog::{self, Maintained};
+use super::index_rules::{links_with, unlisted_shares};
 use super::{name_in, references, sums};
 use crate::codec::Annexed;
 use crate::key::{Key, Value};
@@ -21,10 +22,11 @@ pub(crate) fn release(
     let Some(annex) = Annexed::of(value.as_bytes()) else {
         return Ok(());
     };
+    let unlisted = unlisted_shares(&maintained.rules().totals, &annex);
     let mut changes = sums::Changes::new();
     sums::plan(
         evaluation,
-        &mut annex.link_bytes(),
+        &mut links_with(&annex, &unlisted),
         &mut std::iter::empty(),
         &|key| maintained.total_counting(row, key),
         &mut changes,

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::catalog::TableState;
 use super::definition::{Definition, collected};
-use super::entries::{Index, IndexEntries};
-use super::index_rules::{Field, FieldRule, IndexRules, Reference, TotalRule, within};
+use super::entries::{Derived, Index, IndexEntries};
+use super::index_rules::{Field, FieldRule, IndexRules, Reference, ShareRule, TotalRule, within};
 use super::{begin, range_of};
 use crate::codec::{self, Annexed};
 use crate::key::{Key, Value};
@@ -144,7 +144,11 @@ impl Definition {
 }
 
 fn field_rule(index: &Index) -> Option<FieldRule> {
-    let derived = index.derived.filter(|derived| !derived.fields.is_empty())?;
+    let derived = index.derived.filter(|derived| !derived.fields.is_empty());
+    key_rule(index, derived.filter(|_| index.summed.is_none())?)
+}
+
+fn key_rule(index: &Index, derived: Derived) -> Option<FieldRule> {
     let described = collected(index.key_type);
     let mut rest = &described[..];
     let fields = derived.fields.iter().map(|name| Field::take(name, &mut rest));
@@ -163,6 +167,18 @@ fn total_rule(index: &Index) -> Option<TotalRule> {
         key_type: collected(index.key_type),
         is_decimal: summed.is_decimal,
         ranks: summed.ranks.map(str::to_owned),
+        share: share_rule(index),
+    })
+}
+
+fn share_rule(index: &Index) -> Option<ShareRule> {
+    let derived = index.derived?;
+    Some(ShareRule {
+        key: FieldRule {
+            is_unique: true,
+            ..key_rule(index, derived)?
+        },
+        summed: derived.summed.map(str::to_owned),
     })
 }
 

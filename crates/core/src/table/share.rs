@@ -1,8 +1,9 @@
 //! What one row adds to one key of a total.
 //!
-//! A row lists its shares among its links, so whoever replaces or deletes it can take back exactly
-//! what was added, whatever rule or type has added it. The arithmetic needs no crate for decimals,
-//! because every build must get the same sums from the built-in thunks.
+//! A row lists its shares among its links, unless its bytes say them, so whoever replaces or
+//! deletes it can take back exactly what was added, whatever rule or type has added it. The
+//! arithmetic needs no crate for decimals, because every build must get the same sums from the
+//! built-in thunks.
 //!
 //! ```text
 //! 00 | scale | length | units, zigzag and little-endian | the key of the total

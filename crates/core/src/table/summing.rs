@@ -3,7 +3,8 @@
 //! Writing an entry twice does no harm, but adding a share twice does. So a total is emptied first,
 //! like any index that is not ready, and then gets a pass of its own. The catalog has the position
 //! of that pass, and a write changes the total only for a row before it. The pass trusts no share
-//! that a row lists, since that may be one of a dropped total or of another database.
+//! that a row lists, since that may be one of a dropped total or of another database. It
+//! writes a row only if neither the row's links nor its bytes say the share that the code gives.
 
 use std::sync::Arc;
 
@@ -80,7 +81,11 @@ impl Definition {
         let shares = || entries.iter().map(|(link, _)| link).filter(|link| is_share(link));
         let total_of = |key: &[u8]| totals.iter().find(|total| total.has_key(key));
         let is_kept = |link: &&[u8]| Share::of(link).is_none_or(|share| total_of(share.key).is_none());
-        let mut links = Vec::from_iter(annex.link_bytes().filter(is_kept).chain(shares()));
+        let by_fields = Vec::from_iter(totals.iter().filter_map(|total| total.share_in(annex.fields())));
+        let is_listed = |share: &&[u8]| {
+            annex.link_bytes().any(|link| link == *share) || by_fields.iter().all(|implied| implied[..] != **share)
+        };
+        let mut links = Vec::from_iter(annex.link_bytes().filter(is_kept).chain(shares().filter(is_listed)));
         links.sort_unstable();
         let listed = annex.linked(None, links);
         if listed.len() > VALUE_BYTES_MAX {

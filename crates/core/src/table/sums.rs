@@ -1,14 +1,17 @@
-//! Keeps the entries of totals equal to the shares that the rows list. None of this needs a table's
-//! code. Tests: `tests/table/totals.rs`.
+//! Keeps the entries of totals equal to the shares of the rows. None of this needs a table's code.
+//! Tests: `tests/table/totals.rs`.
+
+use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use super::index_rules::{TotalRule, within, without_name};
+use super::index_rules::{TotalRule, amount_of, without_name};
 use super::share::{Amount, Share};
 use super::{KeyType, TableKey, begin};
-use crate::codec;
+use crate::codec::{self, Annexed, Scalar};
 use crate::key::{Key, Value, with_buffer};
+use crate::record::Rules;
 use crate::thunk::Evaluation;
 use crate::transaction::Abort;
 
@@ -74,10 +77,6 @@ pub(super) fn plan<'a, 'r>(
 }
 
 impl TotalRule {
-    pub(super) fn has_key(&self, key: &[u8]) -> bool {
-        within(&self.name, key).is_some()
-    }
-
     fn plan(&self, evaluation: &mut Evaluation<'_>, moved: &Move<'_>, changes: &mut Changes) -> Result<(), Abort> {
         let key = Key::new(moved.key);
         let refusal = |why: &str| Abort::Malformed(format!("the total {} {why}", KeyType(&self.key_type).show(&key)));
@@ -138,14 +137,14 @@ impl TotalRule {
     }
 
     pub(super) fn decode(&self, stored: &Value) -> Option<Total<Amount>> {
-        if self.is_decimal {
-            let Total { count, sum } = codec::decode_value::<Total<&str>>(stored).ok()?;
-            let sum = self.storable(Amount::parse(sum)?)?;
-            return Some(Total { count, sum });
-        }
-        let Total { count, sum: units } = codec::decode_value::<Total>(stored).ok()?;
-        let sum = Amount { units, scale: 0 };
-        Some(Total { count, sum })
+        let fields = Annexed::of(stored.as_bytes())?.fields();
+        let Scalar::Unsigned(count) = fields.get(b"count")? else {
+            return None;
+        };
+        Some(Total {
+            count: count.try_into().ok()?,
+            sum: self.storable(amount_of(fields.get(b"sum")?)?)?,
+        })
     }
 
     /// A decimal is stored as its text, which every configuration of `rust_decimal` reads.
@@ -153,9 +152,40 @@ impl TotalRule {
         let encoded = if self.is_decimal {
             let sum = sum.to_string();
             codec::encode_row(&Total { count, sum }, key_type, 1)
+        } else if codec::takes_shortcuts() && codec::follows(Rules::Level7) {
+            return encode_integers(count, sum.units, key_type);
         } else {
             codec::encode_row(&Total { count, sum: sum.units }, key_type, 1)
         };
         encoded.expect("a total is short")
+    }
+}
+
+/// All totals of integers have one description, so they need neither serde nor a read-back. The
+/// first call keeps its annex for all others, so each must follow the rules of level 7.
+fn encode_integers(count: u64, sum: i128, key_type: &[u8]) -> Value {
+    static ZERO: LazyLock<Value> =
+        LazyLock::new(|| codec::encode_row(&Total::<i128>::default(), &[], 1).expect("a total is short"));
+    with_buffer(|plain| {
+        codec::encode_plain(&(count, sum), plain);
+        let mut row = Annexed::of(ZERO.as_bytes()).expect("a short row has an annex");
+        row.plain = &plain[..];
+        row.key_type = key_type;
+        row.with(None, [])
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_shortcut_for_integers_has_the_bytes_of_a_row() {
+        for count in [1, 250, 251, 1 << 16, u64::MAX] {
+            for sum in [0, -1, 125, 126, 1 << 40, i64::MIN.into(), 1 << 63, i128::MIN, i128::MAX] {
+                let row = codec::encode_row(&Total { count, sum }, b"sQ", 1).unwrap();
+                assert_eq!(encode_integers(count, sum, b"sQ"), row, "{count} {sum}");
+            }
+        }
     }
 }

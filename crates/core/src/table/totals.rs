@@ -10,9 +10,9 @@ use super::index_rules::within;
 use super::lookup::Lookup;
 use super::share::Amount;
 use super::sums::Total;
-use super::{NAME_END, PrefixBounds, PrefixOf, RowError, Table, TableKey, range_of};
+use super::{NAME_END, PrefixBounds, PrefixOf, RowError, Table, TableKey, begin, range_of};
 use crate::codec;
-use crate::key::{Key, KeyRange, Value};
+use crate::key::{Key, KeyRange, Value, with_buffer};
 use crate::query::{Query, Scan};
 use crate::thunk::schema::probe::probed;
 use crate::thunk::{Direction, Evaluation};
@@ -91,7 +91,11 @@ impl IndexEntries {
     pub fn total<K: TableKey, A: Summand>(&mut self, totals: Totals<K, A::Sum>, key: K::Borrowed<'_>, amount: A) {
         let name = totals.entries.name;
         if self.wants(name) {
-            self.add_share(name, &super::key_of::<K>(name, key), amount.amount());
+            with_buffer(|bytes| {
+                begin(name, bytes);
+                K::encode(key, bytes);
+                self.add_share(name, bytes, amount.amount());
+            });
         }
     }
 }

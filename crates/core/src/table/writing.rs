@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 
 use super::catalog::{self, IndexState, Maintained};
 use super::entries::{Entry, Index, IndexEntries, Kind};
-use super::index_rules::{Implied, IndexRules};
+use super::index_rules::{Implied, IndexRules, links_with, unlisted_shares};
 use super::recent::Rule;
 use super::remembered::Remembered;
 use super::share::is_share;
@@ -213,8 +213,10 @@ impl Writer<'_> {
             self.await_unique(evaluation, entries, &before, are_ready)?;
         }
         // An entry that stays is not written, but the deletion of its range would take the row.
-        for (key, _) in entries.iter() {
-            evaluation.await_deletion(key)?;
+        if !evaluation.recent.get_mut().has_no_deletions {
+            for (key, _) in entries.iter() {
+                evaluation.await_deletion(key)?;
+            }
         }
         let has_end = || entries.values().any(|entry| entry.kind == Kind::End);
         // A row without an annex cannot say when it expires, and its entries must not go without
@@ -247,6 +249,9 @@ impl Writer<'_> {
                 }
                 if !rules.totals.is_empty() {
                     self.plan_totals(evaluation, maintained, &write, (value.as_ref(), entries), &mut changes)?;
+                    if is_repair {
+                        write.leave_unlisted(rules, value.as_ref(), entries);
+                    }
                 }
                 value.map(|value| write.linked_by(rules, value, entries))
             }
@@ -317,9 +322,11 @@ impl Writer<'_> {
         } else if entries.values().any(is_misplaced) {
             return refusal("which this write takes for other indexes; use the definition that is registered");
         }
+        let before = write.before.annex;
+        let unlisted = before.map_or_else(Vec::new, |annex| unlisted_shares(&maintained.rules().totals, annex));
         sums::plan(
             evaluation,
-            &mut write.before.annex.into_iter().flat_map(Annexed::link_bytes),
+            &mut before.into_iter().flat_map(|annex| links_with(annex, &unlisted)),
             &mut entries.iter().map(|(link, _)| link),
             &|key| maintained.total_counting(write.row, key),
             changes,
@@ -396,7 +403,9 @@ impl Writer<'_> {
                 "table {table} keeps entries in {index}; add that index to `declaring`"
             )));
         }
-        entries.retain(|entry| entry.kind != Kind::Wrapped);
+        if entries.end().is_some() {
+            entries.retain(|entry| entry.kind != Kind::Wrapped);
+        }
         let has_entries = || before.annex.is_some_and(Annexed::has_links);
         let maintained: &[IndexState] = match maintained {
             Some(maintained) => maintained,
@@ -470,9 +479,40 @@ impl Write<'_> {
         implied_left == 0 && links.next().is_none()
     }
 
+    /// Takes the shares out of `entries` that follow from the row's fields and that it has not
+    /// listed so far, so that a build need not write the row for them.
+    #[inline(never)]
+    fn leave_unlisted(&self, rules: &IndexRules, value: Option<&NewRow<'_>>, entries: &mut IndexEntries) {
+        let Some(fields) = value.and_then(NewRow::fields) else {
+            return;
+        };
+        for share in rules.totals.iter().filter_map(|total| total.share_in(fields)) {
+            let mut listed = self.before.annex.into_iter().flat_map(Annexed::link_bytes);
+            if !listed.any(|link| *link == share[..]) {
+                entries.remove(&share);
+            }
+        }
+    }
+
     /// The stored form of a new row, which lists only the entries that the rules do not yield. If
     /// they yield one that the row is not to have, it lists all, and says so.
+    #[inline]
     fn linked_by(&self, rules: &IndexRules, value: NewRow<'_>, entries: &IndexEntries) -> Value {
+        let keys = || entries.iter().map(|(key, _)| key);
+        if codec::takes_shortcuts()
+            && let Some(fields) = value.drafted_fields()
+            && let Some(yielded) = rules.count_yielded(self.row, fields, |key| keys().any(|own| own == key))
+            && yielded == entries.values().filter(|entry| entry.kind != Kind::Share).count()
+        {
+            let shares = entries.iter().filter(|(_, entry)| entry.kind == Kind::Share);
+            return value.linked(self.expiry, shares.map(|(link, _)| link));
+        }
+        self.linked_with_rest(rules, value, entries)
+    }
+
+    /// The same where the rules may yield other entries than the code.
+    #[inline(never)]
+    fn linked_with_rest(&self, rules: &IndexRules, value: NewRow<'_>, entries: &IndexEntries) -> Value {
         let implied = (value.fields()).map_or_else(Implied::default, |fields| rules.yielded(self.row, fields));
         let links = entries.iter().map(|(key, _)| key).filter(|key| !implied.has(key));
         let mut links = SmallVec::<&[u8], 4>::from_iter(links);
@@ -496,11 +536,18 @@ impl Write<'_> {
         rule: Option<&dyn Rule>,
         changes: &mut Changes,
     ) -> Result<(), Abort> {
-        self.plan_removals(evaluation, entries, changes)?;
+        let is_new = self.before.annex.is_none() && self.before.by_rule.iter().len() == 0;
+        if !is_new {
+            self.plan_removals(evaluation, entries, changes)?;
+        }
         let mut lacking = Vec::new();
         for (key, entry) in entries.iter().filter(|(_, entry)| entry.kind != Kind::Share) {
             let key = Key::new(key);
-            match self.step(evaluation, &key, entry, rule)? {
+            let step = match is_new && entry.kind != Kind::Unique && !self.is_repair {
+                true => Step::Put(self.stored_form(entry)),
+                false => self.step(evaluation, &key, entry, rule)?,
+            };
+            match step {
                 Step::Put(value) => changes.push((key, Some(value))),
                 Step::Keep => {}
                 Step::Lack => lacking.push(key),
@@ -552,6 +599,11 @@ impl Write<'_> {
         Ok(())
     }
 
+    #[inline]
+    fn stored_form(&self, entry: &Entry) -> Value {
+        entry.linked(self.expiry, self.row).unwrap_or_else(|| entry.value())
+    }
+
     fn step(
         &self,
         evaluation: &mut Evaluation<'_>,
@@ -578,7 +630,7 @@ impl Write<'_> {
                 _ => {}
             }
         }
-        let value = entry.linked(self.expiry, self.row).unwrap_or_else(|| entry.value());
+        let value = self.stored_form(entry);
         let is_unique = entry.kind == Kind::Unique;
         let found = if is_unique || self.is_repair {
             evaluation.get(key)?

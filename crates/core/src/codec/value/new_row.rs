@@ -76,6 +76,15 @@ impl<'k> NewRow<'k> {
         }
     }
 
+    /// The same for a row that has no stored form yet, and so has no flags or links.
+    #[inline]
+    pub(crate) fn drafted_fields(&self) -> Option<Fields<'_>> {
+        match &self.form {
+            Form::Drafted(..) => self.fields(),
+            Form::Stored(_) => None,
+        }
+    }
+
     /// Whether `stored` may have parts that the type of this row does not know.
     pub(crate) fn may_lack_parts_of(&self, stored: &Annexed<'_>) -> bool {
         self.is_opaque

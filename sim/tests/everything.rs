@@ -18,6 +18,7 @@ use plimsoll_workload::random::Seed;
 
 use crate::actions::{Provider, with_orders, with_payments};
 use crate::boards::{check_boards, with_boards};
+use crate::history::{self, check_histories};
 use crate::majority::draw_for_deploys;
 use crate::partitions::{PRICES, build, check_books};
 use crate::{chosen_seeds, plain_swarm, show_chosen_logs, some_of};
@@ -29,6 +30,7 @@ struct Draw {
     has_groups: bool,
     deploys: bool,
     has_actions: bool,
+    has_history: bool,
     is_damaged: bool,
     has_sickness: bool,
     features: FeaturesConfig,
@@ -59,6 +61,7 @@ impl Draw {
             diverges,
             stops_in_call: Seed(seed).stream("stops").chance(0.3),
             loses_evaluator: may_lose && Seed(seed).stream("loss").chance(0.4),
+            checks_captures: true,
             // Long enough for what was due at the moment of the backup, and for a deploy.
             afterlife: Some(Duration::from_secs(4)),
             ..KitConfig::default()
@@ -68,6 +71,7 @@ impl Draw {
             has_groups,
             deploys,
             has_actions: Seed(seed).stream("actions").chance(0.5),
+            has_history: false,
             is_damaged,
             has_sickness,
             features,
@@ -139,8 +143,14 @@ impl Draw {
             }
         };
         let mut kit = extended(with_boards(build::<false>()));
+        if self.has_history {
+            kit = history::first::with_history(kit).at_end("the histories agree", |state, _| check_histories(state));
+        }
         if self.deploys {
-            let next = extended(with_boards(build::<true>()));
+            let mut next = extended(with_boards(build::<true>()));
+            if self.has_history {
+                next = history::second::with_history(next);
+            }
             kit = kit.deploying(if self.features.late_rules && self.has_groups {
                 crate::late_rules::with_reviews(next)
             } else {
@@ -291,6 +301,15 @@ fn the_level_rises_beside_all_features() {
         draw
     };
     assert!(sweep(seeds.map(upgrading)).contains_key("upgrade"));
+}
+
+#[test]
+fn histories_hold_beside_all_features() {
+    let seeds = chosen_seeds("everything:1..3").into_iter().flat_map(|(_, seeds)| seeds);
+    sweep(seeds.map(|seed| Draw {
+        has_history: true,
+        ..Draw::of(seed)
+    }));
 }
 
 /// Only one seed in seven has both groups and late rules.

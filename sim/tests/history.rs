@@ -70,7 +70,7 @@ fn transfer(tx: &mut Evaluation<'_>, from: u64, to: u64, ticket: u64) -> Result<
 /// A release with these attributes on the amount, and with these further fields.
 macro_rules! release {
     ($name:ident, $history:literal, [$($attribute:meta)?], [$($field:ident)?]) => {
-        mod $name {
+        pub(crate) mod $name {
             use super::*;
 
             #[derive(Default, Serialize, Deserialize, Row)]
@@ -84,7 +84,7 @@ macro_rules! release {
             }
 
             /// Its first write is overwritten.
-            #[thunk(audit(ticket))]
+            #[thunk(name = "bills.charge", audit(ticket))]
             fn charge(tx: &mut Evaluation<'_>, owner: u64, number: u64, cents: i64, ticket: u64) -> Result<(), Abort> {
                 let mut bill = Bill::load(tx, (owner, number))?.unwrap_or_default();
                 // A row of another release would be stored as this one's, and so change.
@@ -98,7 +98,7 @@ macro_rules! release {
                 note(tx, (owner, number), Some(cents), Some(ticket))
             }
 
-            #[thunk]
+            #[thunk(name = "bills.close")]
             fn close(tx: &mut Evaluation<'_>, owner: u64) -> Result<(), Abort> {
                 Bill::TABLE.delete_later(tx, Bill::TABLE.prefix((owner,)))?;
                 (0..NUMBERS).try_for_each(|number| note(tx, (owner, number), None, None))
@@ -110,9 +110,8 @@ macro_rules! release {
                 tx.schedule(due, &close(owner)).map(drop)
             }
 
-            pub(super) fn kit() -> Kit {
-                Kit::new()
-                    .registered(Bill::TABLE)
+            pub(crate) fn with_history(kit: Kit) -> Kit {
+                kit.registered(Bill::TABLE)
                     .registered(Purse::TABLE)
                     .registered(STEPS)
                     .thunk::<Close>()
@@ -181,7 +180,7 @@ fn check_row(state: &State<'_>, row: &Key, steps: &[Step], cents: fn(&Value) -> 
     assert!(changes.last().is_none_or(|first| first.before.is_none()), "{row}");
 }
 
-fn check_histories(state: &State<'_>) -> Result<(), String> {
+pub(crate) fn check_histories(state: &State<'_>) -> Result<(), String> {
     let steps = |row| state.get_as::<Vec<Step>>(&STEPS.key(row)).unwrap().unwrap_or_default();
     for row in (0..OWNERS).flat_map(|owner| (0..NUMBERS).map(move |number| (owner, number))) {
         let cents = |value: &Value| plimsoll::decode_value::<second::Bill>(value).unwrap().cents;
@@ -201,11 +200,14 @@ fn sweep(kit: impl Fn() -> Kit) {
             .at_end("each history has the steps of its row", |state, _| {
                 check_histories(state)
             })
-            .deploying(second::kit())
+            .deploying(second::with_history(Kit::new()))
             .clients(2)
             .seconds(9)
             .swarm_faults()
-            .scenario(|scenario| scenario.kit.afterlife = Some(Duration::from_secs(2)))
+            .scenario(|scenario| {
+                scenario.kit.afterlife = Some(Duration::from_secs(2));
+                scenario.kit.checks_captures = true;
+            })
             .seeds([seed])
             .run();
         println!("seed {seed}: {} commits under {:?}", passed.committed, passed.faults);
@@ -218,10 +220,10 @@ fn sweep(kit: impl Fn() -> Kit) {
 
 #[test]
 fn each_history_is_that_of_a_serial_replay() {
-    sweep(first::kit);
+    sweep(|| first::with_history(Kit::new()));
 }
 
 #[test]
 fn each_history_is_that_of_a_serial_replay_with_groups() {
-    sweep(|| first::kit().groups(2));
+    sweep(|| first::with_history(Kit::new()).groups(2));
 }

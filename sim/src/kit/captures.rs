@@ -11,7 +11,7 @@ use plimsoll_workload::check::Verdict;
 use super::replay::{Outcomes, Replay};
 use crate::run::judge::fail_if_any;
 
-/// Counts the kinds of the captured calls in `counts`, so that a test can require them.
+/// Counts the kinds of the checked calls in `counts`, so that a test can require them.
 pub(super) fn of_captures(
     captures: Vec<Result<Capture, String>>,
     replay: &Replay<'_>,
@@ -21,6 +21,10 @@ pub(super) fn of_captures(
     let mut mistakes = Vec::new();
     for capture in captures {
         let checked = capture.and_then(|capture| {
+            if !outcomes.outcomes.contains_key(&capture.record_id()) {
+                // A node may have run a job or two beyond the bound at which the run has settled.
+                return Ok(());
+            }
             *counts.entry(kind(capture.transaction())).or_default() += 1;
             let told = || replay.told(capture.timestamp(), capture.record_id());
             check(&capture, replay, outcomes).map_err(|why| format!("the capture of {} {why}", told()))
@@ -41,10 +45,8 @@ fn kind(transaction: &Transaction) -> &'static str {
 
 fn check(capture: &Capture, replay: &Replay<'_>, outcomes: &Outcomes) -> Result<(), String> {
     let id = capture.record_id();
-    let (Some((at, outcome)), Some(changes)) = (outcomes.outcomes.get(&id), outcomes.changes.get(&id)) else {
-        // A node may have run a job or two beyond the bound at which the run has settled.
-        return Ok(());
-    };
+    let (at, outcome) = &outcomes.outcomes[&id];
+    let changes = outcomes.changes.get(&id).map_or(&[][..], Vec::as_slice);
     if *at != capture.timestamp() {
         return Err(format!("is not of the record that has taken effect at {at}"));
     }

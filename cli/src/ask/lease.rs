@@ -1,12 +1,12 @@
 //! A snapshot that lasts while a long read of it makes progress.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use plimsoll::Plimsoll;
 use plimsoll::key::Key;
-use plimsoll::limits::{LEASED_SNAPSHOT_AGE_MAX, VERSION_RETENTION};
+use plimsoll::limits::{LEASED_SNAPSHOT_AGE_MAX, LEASED_SNAPSHOT_PAUSE_MAX, VERSION_RETENTION};
 use plimsoll::query::{Query, ReadMode};
 use plimsoll::runtime::{Entries, ReadError, Snapshot};
 use plimsoll::time::Hlc;
@@ -20,13 +20,11 @@ use crate::command::Failure;
 /// A lease outlasts two renewals that fail. A read that ends before the first one needs none.
 const RENEW_EVERY: Duration = Duration::from_secs(VERSION_RETENTION.as_secs() / 4);
 
-/// A reader that has stopped for so long may never go on, and the nodes keep old versions for it.
-const STALLED_AFTER: Duration = Duration::from_secs(600);
-
 /// A snapshot whose lease is renewed. The runtime's thread must not block meanwhile.
 pub(crate) struct Leased {
     pub(crate) snapshot: Snapshot,
-    has_progressed: Arc<AtomicBool>,
+    /// How often it has been read.
+    progress: Arc<AtomicU64>,
     renewing: JoinHandle<()>,
 }
 
@@ -35,23 +33,23 @@ impl Leased {
         let snapshot = database.snapshot(mode).await.map_err(failed)?;
         // This succeeds only with `--folder`, where the replica is in this process.
         let snapshot = snapshot.leased().await.unwrap_or(snapshot);
-        let has_progressed = Arc::<AtomicBool>::default();
-        let renewing = tokio::spawn(renew(database.clone(), snapshot.at(), Arc::clone(&has_progressed)));
+        let progress = Arc::<AtomicU64>::default();
+        let renewing = tokio::spawn(renew(database.clone(), snapshot.at(), Arc::clone(&progress)));
         Ok(Self {
             snapshot,
-            has_progressed,
+            progress,
             renewing,
         })
     }
 
     /// The next entry of a scan of this snapshot.
     pub(crate) async fn next(&self, entries: &mut Entries) -> Result<Option<(Key, Versioned)>, Failure> {
-        self.has_progressed.store(true, Ordering::Relaxed);
+        self.progress.fetch_add(1, Ordering::Relaxed);
         entries.next().await.map_err(failed)
     }
 
     pub(crate) async fn read(&self, query: Query) -> Result<Answer, Failure> {
-        self.has_progressed.store(true, Ordering::Relaxed);
+        self.progress.fetch_add(1, Ordering::Relaxed);
         self.snapshot.read(query).await.map_err(failed)
     }
 }
@@ -62,15 +60,10 @@ impl Drop for Leased {
     }
 }
 
-async fn renew(database: Plimsoll, at: Hlc, has_progressed: Arc<AtomicBool>) {
-    let mut stalled_for = Duration::ZERO;
-    while stalled_for < STALLED_AFTER {
+async fn renew(database: Plimsoll, at: Hlc, progress: Arc<AtomicU64>) {
+    loop {
         sleep(RENEW_EVERY).await;
-        database.renew_lease(at).await;
-        stalled_for += RENEW_EVERY;
-        if has_progressed.swap(false, Ordering::Relaxed) {
-            stalled_for = Duration::ZERO;
-        }
+        database.renew_lease(at, progress.load(Ordering::Relaxed)).await;
     }
 }
 
@@ -79,8 +72,9 @@ fn failed(error: ReadError) -> Failure {
         return Failure::Failed(error.to_string());
     };
     Failure::Failed(format!(
-        "{error}; a snapshot lasts up to {} minutes, unless its reader pauses for {} or the nodes restart",
+        "{error}; a snapshot lasts up to {} minutes, unless its reader pauses for {}, the nodes restart, or \
+         the client's scope has no whole table",
         LEASED_SNAPSHOT_AGE_MAX.as_secs() / 60,
-        STALLED_AFTER.as_secs() / 60,
+        LEASED_SNAPSHOT_PAUSE_MAX.as_secs() / 60,
     ))
 }

@@ -221,6 +221,10 @@ pub const VERSION_RETENTION: Duration = Duration::from_secs(30);
 /// Beyond: the snapshot is kept no longer, because every version since then takes space meanwhile.
 pub const LEASED_SNAPSHOT_AGE_MAX: Duration = Duration::from_secs(3_600);
 
+/// Time for which the read of a leased snapshot may make no progress. Beyond: a node no longer
+/// renews the lease, because the reader may never go on.
+pub const LEASED_SNAPSHOT_PAUSE_MAX: Duration = Duration::from_secs(600);
+
 /// Keys and ranges of one query. Beyond: the read is refused before anything is read.
 pub const QUERY_PARTS_MAX: usize = 10_000;
 

@@ -214,11 +214,12 @@ impl Plimsoll {
     }
 
     /// Has the nodes elsewhere keep a snapshot for another
-    /// [`VERSION_RETENTION`](crate::limits::VERSION_RETENTION), as far as they answer.
-    pub async fn renew_lease(&self, at: Hlc) {
+    /// [`VERSION_RETENTION`](crate::limits::VERSION_RETENTION), as far as they answer. They stop
+    /// once `progress` has stayed the same for too long.
+    pub async fn renew_lease(&self, at: Hlc, progress: u64) {
         let Some(network) = &self.shared.network else { return };
         let remotes = self.asked_nodes().into_iter().filter_map(|node| network.remote(node));
-        let request = &Request::Lease(at);
+        let request = &Request::Lease(at, progress);
         join_all(remotes.map(async |remote| timeout(LEASE_TIMEOUT, remote.request(request)).await)).await;
     }
 

@@ -13,6 +13,7 @@ use plimsoll_core::feed::access::{is_key_in, is_range_in};
 use plimsoll_core::feed::keys::table_of_key;
 use plimsoll_core::key::{Key, KeyRange, history};
 use plimsoll_core::role::{Role, Scope};
+use plimsoll_core::table::range_of;
 use plimsoll_core::thunk::{DeleteRange, Refuse, Reservations, Reserve, Resolve, Restoring, Submitted};
 use plimsoll_core::transaction::{Abort, Footprint, Outcome, Settlement, ThunkId, Transaction};
 use plimsoll_engine::engine::restores::{any_data, is_of_restore, rewrites_history};
@@ -32,7 +33,7 @@ fn needed(request: &Request) -> Role {
         Request::NodeStatus(_) | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Role::Reader,
         Request::Read { .. } | Request::Changes(_) | Request::Status(_) | Request::Trace(_) => Role::Reader,
         Request::BackedUp(_) | Request::Layout | Request::LateRules | Request::AdmitsEarlierNodes => Role::Reader,
-        Request::Testimony | Request::Written(_) | Request::AnnounceWatch | Request::Lease(_) => Role::Reader,
+        Request::Testimony | Request::Written(_) | Request::AnnounceWatch | Request::Lease(..) => Role::Reader,
         Request::Results(..) | Request::Acquaintances => Role::Node,
         Request::Call(call) if call.is_dry_run() => Role::Reader,
         Request::Call(_) => Role::Writer,
@@ -72,7 +73,9 @@ pub(crate) fn check(caller: &Caller, request: &Request) -> Result<(), Refusal> {
             Request::NodeStatus(_) | Request::Directory(_) | Request::Genesis | Request::Silent(_) => Ok(()),
             Request::Layout | Request::LateRules | Request::Testimony | Request::AdmitsEarlierNodes => Ok(()),
             Request::Change(_) | Request::Resume(_) | Request::Scrub | Request::Place(_) => Ok(()),
-            Request::Acquaintances | Request::AnnounceWatch | Request::Lease(_) => Ok(()),
+            Request::Acquaintances | Request::AnnounceWatch => Ok(()),
+            // That depends on the program's tables: see `may_lease`.
+            Request::Lease(..) => Ok(()),
             // The answer has only keys that the caller may read.
             Request::Written(_) => Ok(()),
         };
@@ -117,6 +120,13 @@ pub(crate) async fn check_restore(caller: &Caller, replica: &Calls) -> Result<()
     let (name, held, needed) = (caller.name(), caller.role(), Role::Admin);
     tracing::warn!(target: ADMINISTRATION, role = %held, name, %needed, "refused to mark a database with data as being restored");
     Err(Refusal::NotAllowed { name, held, needed })
+}
+
+/// Whether a caller may have a snapshot kept. That holds back the collection of all old versions,
+/// so it needs the rights of an export: to read all keys, or the whole of one of these tables.
+pub(crate) fn may_lease<'a>(caller: &Caller, tables: impl Iterator<Item = &'a str>) -> bool {
+    let mut exports = tables.map(range_of).chain([KeyRange::from(Key::default())]);
+    exports.any(|range| check_range(caller, &range).is_ok())
 }
 
 /// Checks that a caller has no scope, of keys or of thunks.
@@ -244,4 +254,22 @@ fn range_out_of_scope(caller: &Caller, start: &Key) -> Refusal {
 fn out_of_scope(caller: &Caller, what: String) -> Refusal {
     let name = caller.name();
     Refusal::OutOfScope { name, what }
+}
+
+#[cfg(test)]
+mod tests {
+    use plimsoll_core::role::Client;
+
+    use super::*;
+
+    #[test]
+    fn a_lease_needs_all_keys_or_a_whole_table() {
+        let may = |prefixes: &[&str]| {
+            let mut client: Client = "ann".parse().unwrap();
+            client.scope.keys = prefixes.iter().map(|prefix| Key::from(*prefix)).collect();
+            may_lease(&Caller::Reader(client), ["orders"].into_iter())
+        };
+        assert!(may(&[]) && may(&["ann/", "orders"]));
+        assert!(!may(&["ann/"]) && !may(&["orders\0ann"]));
+    }
 }

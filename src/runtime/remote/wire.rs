@@ -78,8 +78,9 @@ pub(crate) enum Request {
     Acquaintances,
     /// Has the node keep the following changes at hand, because a watch is about to begin.
     AnnounceWatch,
-    /// Has the node keep this snapshot for a while longer, because a long read goes on.
-    Lease(Hlc),
+    /// Has the node keep this snapshot for a while longer, because a long read goes on. The number
+    /// changes whenever that read has made progress.
+    Lease(Hlc, u64),
     /// Lists or captures recent transactions.
     Capture(Box<CaptureRequest>),
 }

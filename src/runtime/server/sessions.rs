@@ -27,7 +27,7 @@ use crate::runtime::mail::calls::Origin;
 use crate::runtime::mail::calls::{Calls, NotTaken, Respond};
 use crate::runtime::mail::inbox::Event;
 use crate::runtime::remote::allowed::{
-    ADMINISTRATION, check, check_confined, check_found, check_restore, check_transaction, confined, may_read,
+    ADMINISTRATION, check, check_confined, check_found, check_restore, check_transaction, confined, may_lease, may_read,
 };
 use crate::runtime::remote::captures;
 use crate::runtime::remote::codec::{complete_call, decode_request, encode_response};
@@ -36,8 +36,9 @@ use crate::runtime::remote::wire::{Answered, ArgumentForm, CallOrigin, CallReque
 use crate::runtime::remote::wire::{Request, Response, Written, admit, unknown_query};
 use plimsoll_core::id::{NodeId, TransactionId};
 use plimsoll_core::role::{self, Scope};
+use plimsoll_core::table::Definition;
 use plimsoll_core::thunk::Registry;
-use plimsoll_core::time::Now;
+use plimsoll_core::time::{Hlc, Now};
 use plimsoll_core::transaction::Transaction;
 use plimsoll_engine::engine::{Answer, Call, Callee, Intent, NotLetIn, Ticket};
 use plimsoll_engine::executor::Changes;
@@ -541,6 +542,19 @@ impl Session {
         self.send_answer(tried, duty).await;
     }
 
+    /// Renews the lease of a snapshot, and returns whether it has.
+    async fn lease(&self, at: Hlc, progress: u64) -> bool {
+        let registry = self.served.code.current();
+        if !may_lease(&self.caller, registry.tables().map(Definition::name)) {
+            return false;
+        }
+        let now = Duration::from_micros(self.served.clocks.now().monotonic.0);
+        match self.client.leases.permit(at, progress, now) {
+            Some(permit) => self.served.lease(at, permit).await,
+            None => false,
+        }
+    }
+
     async fn node_status(&self, query: StatusQuery) -> NodeStatus {
         let served = &self.served;
         let source = StatusSource {
@@ -610,10 +624,7 @@ impl Session {
                 .await
                 .map_or(Response::Stopped, Response::Acquaintances)
                 .into(),
-            Request::Lease(at) => match Arc::clone(&self.client.leases).try_acquire_owned() {
-                Ok(permit) => Response::Leased(Box::pin(served.lease(at, permit)).await).into(),
-                Err(_) => Response::Leased(false).into(),
-            },
+            Request::Lease(at, progress) => Response::Leased(Box::pin(self.lease(at, progress)).await).into(),
             Request::Layout => Response::Layout(served.layout.get().cloned()).into(),
             Request::LateRules => Response::LateRules(late_rules(&served.code.current())).into(),
             Request::Place(rules) => {

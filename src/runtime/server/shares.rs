@@ -9,6 +9,7 @@ use plimsoll_core::record::Submitted;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep_until, timeout};
 
+use super::leases::Leases;
 use crate::net::Caller;
 use crate::runtime::mail::calls::Calls;
 use crate::runtime::time::Clocks;
@@ -28,9 +29,6 @@ const DOOR_PATIENCE: Duration = Duration::from_secs(5);
 /// replica does not count them among its answers.
 const OUTCOMES_AT_ONCE: usize = 8;
 
-/// How many leases of snapshots one client may hold. A long read has three that overlap.
-const LEASES_AT_ONCE: usize = 256;
-
 /// Each client name that has connections here. More connections do not give a name a larger share.
 #[derive(Default)]
 pub(super) struct Shares(Mutex<BTreeMap<Caller, Weak<Client>>>);
@@ -43,8 +41,7 @@ pub(super) struct Client {
     turn: tokio::sync::Mutex<()>,
     /// One permit for each stored outcome that is on its way to the client.
     pub(super) outcomes: Arc<Semaphore>,
-    /// One permit for each lease of a snapshot that it holds.
-    pub(super) leases: Arc<Semaphore>,
+    pub(super) leases: Leases,
 }
 
 impl Default for Client {
@@ -53,7 +50,7 @@ impl Default for Client {
             share: Arc::default(),
             turn: tokio::sync::Mutex::default(),
             outcomes: Arc::new(Semaphore::new(OUTCOMES_AT_ONCE)),
-            leases: Arc::new(Semaphore::new(LEASES_AT_ONCE)),
+            leases: Leases::default(),
         }
     }
 }

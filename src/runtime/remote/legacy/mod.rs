@@ -330,7 +330,7 @@ impl OldRequest {
         Some(match request {
             Request::NodeStatus(_) | Request::AdmitsEarlierNodes | Request::Acquaintances => return None,
             Request::Capture(_) => return None,
-            Request::Lease(_) => return None,
+            Request::Lease(..) => return None,
             Request::Call(call) => Self::of_call(call),
             Request::Read { mode, query, quorum } => Self::Read(mode, query).in_attempt(quorum),
             Request::Change(change) => Self::Change(change),

@@ -14,7 +14,8 @@ use plimsoll::query::{ReadMode, Scan};
 use plimsoll::runtime::ReadError;
 use plimsoll::table::catalog::TABLES;
 use plimsoll::thunk::Registry;
-use plimsoll_core::thunk::interface::Interface;
+use plimsoll_core::table::put_rows::forms::{CellForm, RowForms};
+use plimsoll_core::table::put_rows::{Cause, PutRows, Rejected, Reply, Request};
 use plimsoll_http::typed::Typed;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -35,7 +36,8 @@ Each line is an object: {\"key\": \"a\", \"value\": \"1\"}. Bytes that are not t
 With --table, rows are printed with their types, for other programs and for `import --table`.
 
 Lines are in key order and come from one snapshot, which is printed to standard error. It lasts for
-up to an hour, unless the reader pauses for 10 minutes; beyond that, use `plimsoll backup`.";
+up to an hour, unless the reader pauses for 10 minutes; beyond that, use `plimsoll backup`. A client
+whose scope has no whole table keeps it for only 30 s.";
 
 /// So many rows of a table can add columns to its CSV header.
 const FIRST_ROWS: usize = 100;
@@ -89,7 +91,14 @@ pub(crate) fn run(arguments: &ExportArguments, thunks: &Registry) -> Result<(), 
         let why = "CSV needs a file for each table; pass --out DIR";
         return Err(Failure::Usage(why.to_owned()));
     }
-    arguments.source.with(thunks, async |database| {
+    let mut with_rows = thunks.clone();
+    // A replica must not have a thunk that the program of its directory has lacked.
+    if arguments.source.folder.is_none() {
+        with_rows
+            .add_put_rows()
+            .map_err(|error| Failure::Failed(error.to_string()))?;
+    }
+    arguments.source.with(&with_rows, async |database| {
         if arguments.tables.is_empty() {
             let range = arguments.bounds.range(arguments.form).map_err(Failure::Usage)?;
             return export_keys(database, range).await;
@@ -147,7 +156,6 @@ impl ExportArguments {
         };
         let mut outputs = ranges.iter().map(open).collect::<Result<Vec<_>, _>>()?;
 
-        let interface = (self.format() != Format::Jsonl).then(|| Interface::converted(thunks, &|_| false, &[]));
         let leased = Leased::take(database, ReadMode::Strict).await?;
         let mut rows = 0;
         for ((table, range), output) in ranges.into_iter().zip(&mut outputs) {
@@ -157,15 +165,47 @@ impl ExportArguments {
                 scan: Scan::forward(range, usize::MAX),
                 output,
             };
-            rows += match &interface {
-                Some(interface) => export.csv(table, interface, self.format()).await?,
-                None => export.json_lines().await?,
+            rows += match self.format() {
+                Format::Jsonl => export.json_lines().await?,
+                format => {
+                    export
+                        .csv(table, forms_of(database, thunks, table).await, format)
+                        .await?
+                }
             };
             output.flush().await?;
         }
         outputs.into_iter().try_for_each(Output::finish)?;
         report(rows, &leased);
         Ok(())
+    }
+}
+
+/// The forms of a table's cells, by this program or else by the cluster's. The error says why they
+/// are not known.
+async fn forms_of(database: &Plimsoll, thunks: &Registry, table: &str) -> Result<RowForms, String> {
+    if let Some(forms) = thunks.tables().find_map(|own| RowForms::of(own, table)) {
+        return Ok(forms);
+    }
+    let call = PutRows {
+        table: table.to_owned(),
+        request: Request::Forms,
+    };
+    let is_missing = |rejected: Rejected| rejected.cause == Cause::Missing;
+    match database
+        .dry_run(&call)
+        .await
+        .map_err(|error| error.to_string())?
+        .outcome
+    {
+        Ok(Reply::Forms(forms)) => Ok(forms),
+        Ok(other) => Err(format!("unexpected answer: {other:?}")),
+        // No program has registered the table, so none will import its cells.
+        Err(abort) if abort.reason().is_some_and(is_missing) => Ok(RowForms {
+            whole: CellForm::Plain,
+            fields: Vec::new(),
+        }),
+        Err(abort) => Err(abort.to_string()),
     }
 }
 
@@ -189,7 +229,7 @@ impl TableExport<'_> {
         Ok(rows)
     }
 
-    async fn csv(self, table: &str, interface: &Interface, format: Format) -> Result<u64, Failure> {
+    async fn csv(self, table: &str, forms: Result<RowForms, String>, format: Format) -> Result<u64, Failure> {
         let state = match self.leased.snapshot.row(TABLES, table).await {
             Err(ReadError::Refused(Refusal::OutOfScope { .. })) => None,
             state => state.map_err(not_read)?,
@@ -201,7 +241,8 @@ impl TableExport<'_> {
         {
             first.push((key, found.value));
         }
-        let csv = Csv::new(table, state.as_ref(), &first, interface, format == Format::Spreadsheet);
+        let csv = Csv::new(state.as_ref(), &first, forms, format == Format::Spreadsheet);
+        let csv = csv.map_err(|why| Failure::Failed(format!("table {table} {why}")))?;
         self.output.write(&csv.header()).await?;
         let mut first = first.into_iter();
         let mut rows = 0;

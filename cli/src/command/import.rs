@@ -4,7 +4,7 @@ mod batches;
 mod comparison;
 mod history;
 mod indexed;
-mod rows;
+pub(super) mod rows;
 
 use std::path::PathBuf;
 

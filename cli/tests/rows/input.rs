@@ -89,7 +89,7 @@ async fn files_as_people_and_spreadsheets_save_them_give_the_same_rows() {
 async fn bad_input_is_refused_with_its_place_and_changes_nothing() {
     let shop = Shop::open().await;
     succeeded(&shop.import("staff", ("a.csv", b"id,email\n9,z\n"), &[]).await);
-    let csv: [(&[u8], &str); 17] = [
+    let csv: [(&[u8], &str); 20] = [
         (
             b"id,email,hired\n1,a,\n2,b,03/04/2022\n",
             "line 3, column hired: \"03/04/2022\" is ambiguous",
@@ -140,6 +140,19 @@ async fn bad_input_is_refused_with_its_place_and_changes_nothing() {
             b"id,email,boss\n1,a,9\n2,b,3\n",
             "line 3: the row refers to one of its own table",
         ),
+        (
+            b"id,email,boss\n1,a,\n2,b,3\n3,c,2\n",
+            "line 3: the row cannot be written, because rows refer to each other in a circle",
+        ),
+        // A parent that comes later must hide no other fault of the row.
+        (
+            b"id,email,boss,mentor\n1,a,2,7\n2,b,,\n",
+            "line 2: the row refers to one of its own table",
+        ),
+        (
+            b"id,email,boss\n1,a,2\n2,a,\n",
+            "line 3: the row has the same key in the unique index staff.by-email as line 2",
+        ),
     ];
     let json: [(&[u8], &str); 4] = [
         (
@@ -159,6 +172,8 @@ async fn bad_input_is_refused_with_its_place_and_changes_nothing() {
         assert!(said.contains(told) && said.contains("nothing was written"), "{said}");
     }
     assert!(refused(&shop.import("stuff", FILMS_CSV, &[]).await, 1).contains("no table \"stuff\""));
+    let null_key = ("a.jsonl", &b"{\"key\":null,\"value\":1}"[..]);
+    assert!(refused(&shop.import("sales", null_key, &[]).await, 1).contains("null is not a key"));
     let other = ("a.csv", &b"id,email\n9,b\n"[..]);
     let said = succeeded(&shop.import("staff", other, &["--replace", "--dry-run"]).await);
     assert!(said.starts_with("1 rows would be written, 1 of them over"), "{said}");
@@ -201,4 +216,15 @@ async fn a_pipe_of_several_batches_is_checked_as_a_whole_and_completes_an_earlie
         assert!(shop.done(&["tables", "--check", "staff"]).await.contains(" 0 faults"));
         shop.database.shutdown().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_batch_that_misses_its_deadline_is_sent_again_and_counted_once() {
+    let shop = Shop::with_groups(1).await;
+    let file = ("a.csv", &b"key,value\n1,slow\n2,quick\n"[..]);
+    let said = succeeded(&shop.import("slow", file, &["--deadline=3", "--json"]).await);
+    assert_eq!(said, "{\"differing\":0,\"equal\":0,\"rows\":2}\n");
+    assert!(SLOW_READS.load(Ordering::Relaxed) >= 3);
+    assert_eq!(shop.done(&["scan", "--count", "--table=slow"]).await, "2\n");
+    shop.database.shutdown().await;
 }

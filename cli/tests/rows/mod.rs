@@ -4,11 +4,14 @@
 
 mod input;
 mod output;
+mod totals;
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::IpAddr;
 use std::process::{Output, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 use jiff::Timestamp;
 use jiff::civil::{Date, DateTime};
@@ -63,6 +66,56 @@ struct Staff {
     wage: Option<Decimal>,
     #[serde(default)]
     visits: u8,
+    #[row(references = Staff)]
+    mentor: Option<u32>,
+}
+
+#[derive(Serialize, Deserialize, Row)]
+#[row(table = "fees", key = id)]
+#[row(total(cents, by = month))]
+struct Fee {
+    id: u32,
+    staff: u32,
+    month: String,
+    cents: i64,
+}
+
+/// Its fields go by what their cells look like.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Note {
+    value: Option<Json>,
+    list: Vec<Json>,
+    mixed: Mixed,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+enum Mixed {
+    Number(u64),
+    Text(String),
+}
+
+/// The first and the third time that a node reads the text `slow`, that outlasts a short deadline.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(from = "String", into = "String")]
+struct Slow(String);
+
+static SLOW_READS: AtomicU32 = AtomicU32::new(0);
+
+impl From<String> for Slow {
+    #[allow(clippy::disallowed_methods, reason = "it stands for a busy node")]
+    fn from(text: String) -> Self {
+        if text == "slow" && matches!(SLOW_READS.fetch_add(1, Ordering::Relaxed), 0 | 2) {
+            std::thread::sleep(Duration::from_secs(4));
+        }
+        Self(text)
+    }
+}
+
+impl From<Slow> for String {
+    fn from(Slow(text): Slow) -> Self {
+        text
+    }
 }
 
 /// Its JSON differs from what is stored, and serde buffers a part of it.
@@ -81,6 +134,8 @@ enum Way {
 }
 
 const LOGINS: Table<(String, u64), Login> = Table::new("logins");
+const NOTES: Table<Vec<u8>, Note> = Table::new("notes");
+const SLOW: Table<u8, Slow> = Table::new("slow");
 const SALES: Table<String, Number> = Table::new("sales");
 
 struct Shop {
@@ -98,19 +153,17 @@ impl Shop {
         let mut registry = Registry::with_builtins();
         registry.table(Film::TABLE).unwrap().table(Staff::TABLE).unwrap();
         registry.table(LOGINS).unwrap().table(SALES).unwrap();
+        registry.table(NOTES).unwrap().table(SLOW).unwrap();
+        registry.table(Fee::TABLE).unwrap();
         let data = cluster.folder().join("data");
         let builder = Plimsoll::cluster().groups(groups).replicas(1);
         builder.place_tables(&registry).begin([(1, &data)]).unwrap();
-        let folder = cluster.credentials("node-1");
-        let credentials = Credentials::read(&CredentialsFiles {
-            certificate: folder.join("certificate.pem"),
-            key: folder.join("key.pem"),
-            authority: folder.join("authority.pem"),
-        });
-        let node = Plimsoll::node(credentials.unwrap()).folder(data).registry(registry);
+        let node = Plimsoll::node(credentials(&cluster, "node-1"))
+            .folder(data)
+            .registry(registry);
         let node = node.deadline(PATIENCE).listen(cluster.address(1).parse().unwrap());
         let database = node.open().await.unwrap();
-        for table in ["films", "staff", "logins", "sales"] {
+        for table in ["films", "staff", "logins", "sales", "notes", "slow", "fees"] {
             database.table_ready(table).await.unwrap();
         }
         Self { cluster, database }
@@ -141,12 +194,24 @@ impl Shop {
     }
 }
 
+fn credentials(cluster: &Cluster, name: &str) -> Credentials {
+    let folder = cluster.credentials(name);
+    let files = CredentialsFiles {
+        certificate: folder.join("certificate.pem"),
+        key: folder.join("key.pem"),
+        authority: folder.join("authority.pem"),
+    };
+    Credentials::read(&files).unwrap()
+}
+
 /// A command that runs in the cluster's directory, and asks its first node.
 fn command(cluster: &Cluster, arguments: &[&str]) -> Command {
     let mut command = Command::new(PROGRAM);
+    command.args(arguments);
+    if !arguments.iter().any(|argument| argument.starts_with("--deadline")) {
+        command.arg(format!("--deadline={}", 4 * PATIENCE.as_secs()));
+    }
     command
-        .args(arguments)
-        .arg(format!("--deadline={}", 4 * PATIENCE.as_secs()))
         .current_dir(cluster.folder())
         .env("PLIMSOLL_CREDENTIALS", cluster.credentials("client"))
         .env("PLIMSOLL_NODES", format!("1={}", cluster.address(1)))
@@ -162,6 +227,7 @@ fn staff(id: u32, email: &str) -> Staff {
         hired: None,
         wage: None,
         visits: 0,
+        mentor: None,
     }
 }
 

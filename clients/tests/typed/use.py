@@ -33,6 +33,9 @@ def right(db: Client) -> None:
     db.update_row("posts", ("py/..", 1), {"from": "cy"})
     written = next(db.scan(["cy", "py/.."], table="posts", index="posts.by-from"))[1]
     assert dict(written) == {**row, "from": "cy"}
+    count = next(db.scan(["py"], table="counts"))[1]
+    db.put_row("counts", "copy", count)
+    assert next(db.scan(["copy"], table="counts"))[1] == count
 
     try:
         db.call("forum.publish", {"room": "py", "from": "ann", "body": {"Text": "far too long"}})

@@ -30,7 +30,9 @@ export async function right(node: string): Promise<void> {
   const row = (await db.scan(["ts"], { table: "posts" }).next()).value?.[1];
   same(row?.ip, [127, 0, 0, 1]);
   same(row?.votes, [[5, 1]]);
-  same((await db.scan(["ts"], { table: "counts" }).next()).value?.[1].byteLength, 8);
+  const count = async (room: string) => (await db.scan([room], { table: "counts" }).next()).value![1];
+  await db.putRow("counts", "ts copy", await count("ts"));
+  same([...(await count("ts copy"))], [2, 0, 0, 0, 0, 0, 0, 0]);
 
   await db.putRow("posts", ["ts/..", 7], { ...row!, room: "ts/..", number: 7 });
   await db.updateRow("posts", ["ts/..", 7], { from: "cy" });

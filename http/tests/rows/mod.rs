@@ -1,6 +1,7 @@
 //! `PUT` and `PATCH` of typed rows.
 
 use plimsoll::prelude::*;
+use plimsoll::table::Number;
 use plimsoll_http::{Access, Tokens};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -9,6 +10,7 @@ use super::Service;
 
 #[derive(Debug, PartialEq, Serialize, Deserialize, Row)]
 #[row(table = "renters", key = (shop, id))]
+#[row(total(id, by = shop))]
 struct Renter {
     shop: String,
     id: u32,
@@ -69,9 +71,31 @@ async fn a_row_is_written_under_its_conditions_and_each_mistake_has_its_status()
     let row = json!({ "shop": "a", "id": 1, "email": "z", "limit": null });
     assert_eq!(found.json()["entries"][0]["value"], row);
 
+    let totals = service.get("/v1/scan?table=renters.id-by-shop&prefix=a").await;
+    assert_eq!(totals.json()["entries"][0]["value"], json!({ "count": 2, "sum": 3 }));
+
     service.database.submit(&lift()).await.unwrap();
     let lossy = service.asked("PATCH", FIRST, "", br#"{"email":"w"}"#).await;
     assert!(lossy.text().contains("put a whole row"), "{}", lossy.text());
+}
+
+#[tokio::test]
+async fn a_scanned_number_is_written_back() {
+    const COUNTS: Table<String, Number> = Table::new("counts");
+    let database = crate::shape::builder().table(COUNTS).open().await.unwrap();
+    let service = Service::of(database, Access::Open).await;
+    // The bytes of the first are valid UTF-8, so a scan shows them as a text.
+    for (key, number) in [("a", 2), ("b", -2)] {
+        service.database.submit(&COUNTS.adding(key, number)).await.unwrap();
+        let scanned = service.get(&format!("/v1/scan?table=counts&prefix={key}")).await;
+        let row = scanned.json()["entries"][0]["raw_value"].to_string();
+        let put = service
+            .asked("PUT", "/v1/kv/copy?table=counts", "", row.as_bytes())
+            .await;
+        assert_eq!(put.status, 200, "{}", put.text());
+        let copy = service.database.row(ReadMode::Strict, COUNTS, "copy").await.unwrap();
+        assert_eq!(copy, Some(Number(number)));
+    }
 }
 
 #[tokio::test]

@@ -4,10 +4,13 @@
 //! It runs the program's code, so only the active build evaluates it. Tests: `cli/tests/rows/`,
 //! `http/tests/rows/`.
 
+pub mod forms;
+
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use self::forms::RowForms;
 use super::definition::Definition;
 use super::input::{self, Input, ParsedRow, Source};
 use super::{BrokenReference, KeyType, range_of};
@@ -41,6 +44,8 @@ pub enum Request {
     Update(Change),
     /// Writes the rows that are not stored yet.
     Import(Batch),
+    /// Asks how the rows of a table or a total are written as CSV.
+    Forms,
 }
 
 /// A write of one row.
@@ -96,6 +101,8 @@ pub enum Reply {
     Written,
     /// To [`Request::Import`].
     Imported(Imported),
+    /// To [`Request::Forms`].
+    Forms(RowForms),
 }
 
 /// The names in a table's rows.
@@ -119,8 +126,9 @@ pub struct Imported {
     /// After a check, the keys that no other row may have, each with the position of its row: the
     /// row's own, and those in unique indexes. The check of another batch does not see them.
     pub claims: Vec<(u32, Key)>,
-    /// The rows that were left out because each refers to a missing row of the same table, with the
-    /// key of that. The input may have it elsewhere.
+    /// The rows that refer to a missing row of the same table, with the key of that. The input may
+    /// have it elsewhere. A write leaves such a row out. A check counts it, and lists it once for
+    /// each row that it needs.
     pub deferred: Vec<(u32, Key)>,
 }
 
@@ -193,15 +201,21 @@ impl Thunk for PutRows {
             return Err(Abort::Refused(why.to_owned()));
         }
         let mut tables = evaluation.manifest.iter().flat_map(|manifest| &manifest.definitions);
-        let Some(table) = tables.find(|table| table.name == self.table) else {
+        let missing = || {
             let why = format!("the program has no table {:?}; see `plimsoll tables`", self.table);
-            return Err(Rejected::new(Cause::Missing, why).into());
+            Abort::from(Rejected::new(Cause::Missing, why))
         };
+        let named = tables.clone().find(|table| table.name == self.table);
+        let table = || named.ok_or_else(missing);
         match &self.request {
-            Request::Describe => Ok(Reply::Described(layout_of(table))),
-            Request::Put(change) => put(table, evaluation, change).map(|()| Reply::Written),
-            Request::Update(change) => update(table, evaluation, change).map(|()| Reply::Written),
-            Request::Import(batch) => import(table, evaluation, batch).map(Reply::Imported),
+            Request::Describe => Ok(Reply::Described(layout_of(table()?))),
+            Request::Put(change) => put(table()?, evaluation, change).map(|()| Reply::Written),
+            Request::Update(change) => update(table()?, evaluation, change).map(|()| Reply::Written),
+            Request::Import(batch) => import(table()?, evaluation, batch).map(Reply::Imported),
+            Request::Forms => {
+                let forms = tables.find_map(|table| RowForms::of(table, &self.table));
+                forms.map(Reply::Forms).ok_or_else(missing)
+            }
         }
     }
 }
@@ -222,7 +236,7 @@ fn put(table: &Definition, evaluation: &mut Evaluation<'_>, change: &Change) -> 
 }
 
 fn update(table: &Definition, evaluation: &mut Evaluation<'_>, change: &Change) -> Result<(), Abort> {
-    let Source::Fields(given) = Source::of(&change.input) else {
+    let Input::Map(given) = &change.input else {
         let why = "an update needs a JSON object with the fields to change";
         return Err(Rejected::new(Cause::Invalid, why).into());
     };
@@ -236,8 +250,8 @@ fn update(table: &Definition, evaluation: &mut Evaluation<'_>, change: &Change) 
         return Err(Rejected::new(Cause::Invalid, why).into());
     };
     let kept = kept.iter().map(|(name, value)| (name, value));
-    let mut fields = Vec::from_iter(kept.filter(|(name, _)| given.iter().all(|(other, _)| other != name)));
-    fields.extend(given);
+    let mut fields = Vec::from_iter(kept.filter(|(name, _)| given.iter().all(|(other, _)| other != *name)));
+    fields.extend(given.iter().map(|(name, value)| (name, value)));
     let row = parse(table, &Source::Fields(fields), false)?;
     let key = key_of(table, &*row, Some(change.key.clone()))?;
     row.put(evaluation, &key)
@@ -335,25 +349,68 @@ fn import_row(
         }
         _ => {}
     }
-    if let Err(abort) = row.put(evaluation, &key) {
-        let broken = abort.reason::<BrokenReference>();
-        let own = broken.filter(|broken| broken.parent == table.name);
-        imported
-            .deferred
-            .push((position, own.ok_or_else(|| conflict(abort))?.key));
+    if batch.is_check {
+        check_put(table, evaluation, (position, &key, &*row), imported).map_err(conflict)?;
+    } else if let Err(abort) = row.put(evaluation, &key) {
+        let parent = missing_parent(table, abort).map_err(conflict)?;
+        imported.deferred.push((position, parent));
         return Ok(());
     }
     match stored {
         Some(_) => imported.replaced += 1,
         None => imported.added += 1,
     }
-    if batch.is_check
-        && !table.declared.is_empty()
-        && let Some(written) = evaluation.own_write(&key)
-    {
-        let unique = table.unique_keys((&key, written)).into_iter();
-        imported.claims.extend(unique.map(|entry| (position, entry)));
+    Ok(())
+}
+
+/// The row of `table` itself for whose lack a write has aborted, or else the abort.
+fn missing_parent(table: &Definition, abort: Abort) -> Result<Key, Abort> {
+    match abort.reason::<BrokenReference>() {
+        Some(broken) if broken.parent == table.name => Ok(broken.key),
+        _ => Err(abort),
     }
+}
+
+/// Tries the write of a row, and notes the keys that it claims and the rows that it needs.
+///
+/// A missing parent in the same table must not hide the row's other faults, which would then show
+/// only after other rows were written. So the write is tried again with a placeholder for that
+/// parent. All of this is undone, because a later row that found this one would not report its need
+/// of it, and a circle would go unnoticed.
+fn check_put(
+    table: &Definition,
+    evaluation: &mut Evaluation<'_>,
+    (position, key, row): (u32, &Key, &dyn ParsedRow),
+    imported: &mut Imported,
+) -> Result<(), Abort> {
+    let mut parents: Vec<Key> = Vec::new();
+    let mut claims = Vec::new();
+    loop {
+        let mut outcome = Ok(());
+        let attempt = |evaluation: &mut Evaluation<'_>| {
+            outcome = parents
+                .iter()
+                .try_for_each(|parent| evaluation.put_in_table(parent, Value::default()))
+                .and_then(|()| row.put(evaluation, key));
+            if let Some(written) = evaluation.own_write(key).filter(|_| !table.declared.is_empty()) {
+                claims = table.unique_keys((key, written));
+            }
+            outcome.clone()
+        };
+        evaluation.tentatively(attempt, |_, _| parents.is_empty())?;
+        let Err(abort) = outcome else { break };
+        let parent = missing_parent(table, abort.clone())?;
+        if parents.contains(&parent) {
+            return Err(abort);
+        }
+        parents.push(parent);
+    }
+    imported
+        .claims
+        .extend(claims.into_iter().map(|claim| (position, claim)));
+    imported
+        .deferred
+        .extend(parents.into_iter().map(|parent| (position, parent)));
     Ok(())
 }
 
@@ -388,7 +445,14 @@ fn key_of(table: &Definition, row: &dyn ParsedRow, given: Option<Key>) -> Result
 fn encode_key(table: &Definition, key: &Input) -> Result<Key, Rejected> {
     let key_type = table.key_type();
     let mut bytes = range_of(table.name).start().as_bytes().to_vec();
-    if key_type.encode(&key_datum(key_type, key), &mut bytes).is_none() {
+    let given = key_datum(key_type, key);
+    let encoded = key_type.encode(&given, &mut bytes).map(|()| Key::new(bytes));
+    let is_meant = |encoded: &Key| {
+        key_type
+            .decode(encoded)
+            .is_some_and(|(_, read)| has_same_form(&given, &read))
+    };
+    let Some(encoded) = encoded.filter(is_meant) else {
         let why = format!(
             "{} is not a key of type {key_type}; write several parts as a JSON list",
             key.shown()
@@ -397,12 +461,28 @@ fn encode_key(table: &Definition, key: &Input) -> Result<Key, Rejected> {
             field: Some("key".to_owned()),
             ..Rejected::new(Cause::Invalid, why)
         });
+    };
+    Ok(encoded)
+}
+
+/// A string in a key takes anything as it is shown, so that `null` would become a text.
+fn has_same_form(given: &Datum, read: &Datum) -> bool {
+    match (given, read) {
+        (Datum::List(given), Datum::List(read)) => {
+            given.iter().zip(read).all(|(given, read)| has_same_form(given, read))
+        }
+        (Datum::Null, Datum::Null) | (Datum::Map(_), Datum::Bytes(_)) => true,
+        (Datum::Null | Datum::List(_) | Datum::Map(_), _) => false,
+        _ => true,
     }
-    Ok(Key::new(bytes))
 }
 
 fn key_datum(key_type: KeyType<'_>, key: &Input) -> Datum {
     let part = |part| key_datum(key_type, part);
+    // A string may look like anything, so only a key without one has the digits of bytes.
+    if let Some(digits) = key.hex_digits().filter(|_| !key_type.0.contains(&b's')) {
+        return Datum::Map(vec![(Datum::Text("hex".to_owned()), Datum::Text(digits.to_owned()))]);
+    }
     match key {
         Input::Null => Datum::Null,
         Input::Empty if key_type.0.starts_with(b"[") => Datum::Null,
@@ -410,14 +490,11 @@ fn key_datum(key_type: KeyType<'_>, key: &Input) -> Datum {
         Input::Bool(truth) => Datum::Bool(*truth),
         Input::List(parts) => Datum::List(parts.iter().map(part).collect()),
         Input::Map(entries) => Datum::Map(entries.iter().map(|(name, value)| (part(name), part(value))).collect()),
-        // A string may look like JSON, so only a list of parts and the digits of bytes count.
-        Input::Structured(_, structure)
-            if key_type.components() > 1 || structure.hex_digits().is_some() && !key_type.0.contains(&b's') =>
-        {
-            part(structure)
-        }
-        Input::Number(text) | Input::Text(text) | Input::Cell(text) | Input::Structured(text, _) => {
-            Datum::Text(text.clone())
-        }
+        Input::Structured(_, structure) if key_type.components() > 1 => part(structure),
+        Input::Number(text)
+        | Input::Text(text)
+        | Input::Cell(text)
+        | Input::Quoted(text)
+        | Input::Structured(text, _) => Datum::Text(text.clone()),
     }
 }

@@ -3,7 +3,7 @@
 use std::iter::Peekable;
 use std::str::Chars;
 
-use plimsoll_core::table::input::Input;
+use plimsoll_core::table::input::{Input, is_json_literal};
 use plimsoll_http::rows::parse_json;
 
 use super::records::Cell;
@@ -11,17 +11,28 @@ use super::records::Cell;
 /// An array of PostgreSQL has at most six dimensions, but an exported list may have more.
 const DEPTH_MAX: usize = 40;
 
-pub(super) fn input_of(Cell { text, is_quoted }: Cell) -> Input {
+/// The quotes of a cell mean nothing in a file that `quotes_all` of them.
+pub(super) fn input_of(Cell { text, is_quoted }: Cell, quotes_all: bool) -> Input {
     if text.is_empty() && !is_quoted {
         return Input::Empty;
     }
-    if !text.trim_start().starts_with(['{', '[', '"']) {
-        return Input::Cell(text);
-    }
-    match parse_json(&text).ok().or_else(|| whole_array(&text)) {
+    match structure_of(&text) {
         Some(structure) => Input::Structured(text, Box::new(structure)),
+        None if is_quoted && !quotes_all && is_json_literal(&text) => Input::Quoted(text),
         None => Input::Cell(text),
     }
+}
+
+/// What a cell means as an array, or as an object, list or string of JSON.
+pub(crate) fn structure_of(text: &str) -> Option<Input> {
+    json_of(text).or_else(|| whole_array(text))
+}
+
+fn json_of(text: &str) -> Option<Input> {
+    if !text.trim_start().starts_with(['{', '[', '"']) {
+        return None;
+    }
+    parse_json(text).ok()
 }
 
 /// Reads an array as PostgreSQL writes it: `{a,"b c",NULL,{1,2}}`.
@@ -58,11 +69,16 @@ fn quoted_element(rest: &mut Peekable<Chars<'_>>) -> Option<Input> {
     let mut text = String::new();
     loop {
         match rest.next()? {
-            '"' => return Some(Input::Text(text)),
+            '"' => break,
             '\\' => text.push(rest.next()?),
             letter => text.push(letter),
         }
     }
+    // An element of a `jsonb[]` is JSON itself.
+    Some(match json_of(&text) {
+        Some(structure) => Input::Structured(text, Box::new(structure)),
+        None => Input::Text(text),
+    })
 }
 
 fn bare_element(rest: &mut Peekable<Chars<'_>>) -> Option<Input> {

@@ -27,6 +27,11 @@ struct Header {
 }
 
 impl Header {
+    /// Whether the file is from a program that puts quotes around every cell.
+    fn quotes_all(&self) -> bool {
+        self.cells.iter().all(|name| name.is_quoted)
+    }
+
     /// The line as a header, if it names the key's columns with one of the delimiters.
     fn of(line: &[u8], columns: &Columns) -> Option<Self> {
         let of_key = columns.roles_of_key();
@@ -97,9 +102,10 @@ impl<R: BufRead> CsvRows<R> {
     /// Whether a record is an empty row, or the header of a further file that was appended.
     fn is_filler(&self, cells: &[Cell]) -> bool {
         let names = &self.header.cells;
-        let quotes_all = || names.iter().all(|name| name.is_quoted);
-        let is_blank = |cell: &Cell| cell.text.trim().is_empty() && (!cell.is_quoted || quotes_all());
-        let is_name = |(cell, name): (&Cell, &Cell)| cell.text.trim_start_matches('\u{feff}') == name.text;
+        let is_blank = |cell: &Cell| cell.text.trim().is_empty() && (!cell.is_quoted || self.header.quotes_all());
+        let is_name = |(cell, name): (&Cell, &Cell)| {
+            cell.text.trim_start_matches('\u{feff}') == name.text && cell.is_quoted == name.is_quoted
+        };
         let is_header = names.len() > 1 && cells.len() == names.len() && cells.iter().zip(names).all(is_name);
         is_header || cells.iter().all(is_blank)
     }
@@ -113,6 +119,7 @@ impl<R: BufRead> CsvRows<R> {
                 self.roles.len()
             ));
         }
+        let quotes_all = self.header.quotes_all();
         let mut key = None;
         let mut value = None;
         let mut fields = Vec::with_capacity(cells.len());
@@ -135,9 +142,9 @@ impl<R: BufRead> CsvRows<R> {
                         self.header.cells[position].text.trim()
                     ));
                 }
-                Some(Role::Key) => key = Some(input_of(cell)),
-                Some(Role::Value) => value = Some(input_of(cell)),
-                Some(Role::Field(_)) => fields.push(input_of(cell)),
+                Some(Role::Key) => key = Some(input_of(cell, quotes_all)),
+                Some(Role::Value) => value = Some(input_of(cell, quotes_all)),
+                Some(Role::Field(_)) => fields.push(input_of(cell, quotes_all)),
             }
         }
         let values = value.map_or(Values::Cells(fields), Values::Whole);

@@ -3,8 +3,9 @@
 //! The input is read twice. The first time, each batch is a dry run, in which the active build
 //! decodes and checks its rows. Only if all of them pass are the same batches submitted.
 
-mod cells;
+pub(crate) mod cells;
 mod chunks;
+mod circles;
 mod claims;
 mod columns;
 mod csv;
@@ -29,7 +30,7 @@ use tokio::time::sleep;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use self::chunks::{Chunk, Chunker, Format};
-use self::claims::{Claims, Use};
+use self::claims::{Claims, Conflict};
 use self::columns::{Columns, Rename};
 use crate::ask::input::Input;
 use crate::command::{Answer, Failure};
@@ -44,6 +45,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// How many rows a batch has. With groups, each of its keys is claimed by name.
 const ROWS_MAX: usize = 500;
 const ROWS_WITH_GROUPS_MAX: usize = 100;
+
+const CIRCLE: &str = "cannot be written, because rows refer to each other in a circle; import them with --ignore \
+                      for the column of that reference, and then again with --replace";
 
 /// The flags of an import into a table.
 #[derive(Args)]
@@ -109,11 +113,11 @@ impl RowsArguments {
             table: table.to_owned(),
             request: Request::Describe,
         };
-        let layout = match database.dry_run(&describe).await.map(|run| run.outcome) {
-            Ok(Ok(Reply::Described(layout))) => layout,
-            Ok(Ok(other)) => return Err(Failure::Failed(format!("unexpected answer: {other:?}"))),
-            Ok(Err(abort)) => return Err(Failure::Failed(abort.to_string())),
-            Err(error) => return Err(Failure::Failed(format!("cannot ask for table {table}: {error}"))),
+        let layout = match try_out(database, &describe).await {
+            Ok(Reply::Described(layout)) => layout,
+            Ok(other) => return Err(Failure::Failed(format!("unexpected answer: {other:?}"))),
+            Err(Setback::Aborted(abort)) => return Err(Failure::Failed(abort.to_string())),
+            Err(Setback::Failed(why)) => return Err(Failure::Failed(format!("cannot ask for table {table}: {why}"))),
         };
         Ok(Chunker {
             format: self.format.unwrap_or_else(|| Format::of_file(path)),
@@ -210,22 +214,24 @@ impl Import<'_> {
             let (chunk, first_result) = next?;
             for (part, imported) in self.settle(chunk, first_result, Pass::Check).await? {
                 counts.add(&imported);
-                counts.added += imported.deferred.len() as u64;
                 note_keys(&part, &imported, &mut claims).map_err(in_temporary_file)?;
             }
             progress.set_position(counts.all());
         }
-        let Some(conflict) = claims.first_conflict().map_err(in_temporary_file)? else {
+        let Some((line, conflict)) = claims.first_conflict().map_err(in_temporary_file)? else {
             return Ok(counts);
         };
-        let why = match conflict.earlier_line {
-            None => "refers to one of its own table that is neither stored nor in the input".to_owned(),
-            Some(line) if conflict.name == self.chunker.columns.table => {
-                format!("has the key of line {line}, but other values")
+        let why = match conflict {
+            Conflict::Orphan => "refers to one of its own table that is neither stored nor in the input".to_owned(),
+            Conflict::Circle => CIRCLE.to_owned(),
+            Conflict::Taken { earlier_line, name } if name == self.chunker.columns.table => {
+                format!("has the key of line {earlier_line}, but other values")
             }
-            Some(line) => format!("has the same key in the unique index {} as line {line}", conflict.name),
+            Conflict::Taken { earlier_line, name } => {
+                format!("has the same key in the unique index {name} as line {earlier_line}")
+            }
         };
-        Err(format!("line {}: the row {why}", conflict.line))
+        Err(format!("line {line}: the row {why}"))
     }
 
     /// A row that refers to a later one of its own table is left out at first, so the input is read
@@ -253,8 +259,7 @@ impl Import<'_> {
             let Some(line) = first_deferred else { return Ok(()) };
             if counts.all() == done_before {
                 return Err(format!(
-                    "line {line}: the row cannot be written first, because rows refer to each other in a circle; \
-                     import them without those references, and then again with --replace"
+                    "line {line}: the row refers to one that was deleted during the import"
                 ));
             }
             is_first_pass = false;
@@ -285,23 +290,12 @@ impl Import<'_> {
             }),
         };
         let reply = match pass {
-            Pass::Check => self.try_out(&call).await?,
+            Pass::Check => try_out(self.database, &call).await?,
             Pass::Write => self.submit(&call).await?,
         };
         match reply {
             Reply::Imported(imported) => Ok(imported),
             other => Err(Setback::Failed(format!("unexpected answer: {other:?}"))),
-        }
-    }
-
-    async fn try_out(&self, call: &PutRows) -> Result<Reply, Setback> {
-        let mut attempts = 1;
-        loop {
-            match self.database.dry_run(call).await {
-                Ok(run) => return run.outcome.map_err(Setback::Aborted),
-                Err(DryRunError::NotRun(ReadError::Deadline(_))) if attempts < ATTEMPTS_MAX => attempts += 1,
-                Err(error) => return Err(Setback::Failed(error.to_string())),
-            }
         }
     }
 
@@ -366,15 +360,30 @@ impl Import<'_> {
     }
 }
 
+async fn try_out(database: &Plimsoll, call: &PutRows) -> Result<Reply, Setback> {
+    let mut attempts = 1;
+    loop {
+        match database.dry_run(call).await {
+            Ok(run) => return run.outcome.map_err(Setback::Aborted),
+            Err(DryRunError::NotRun(ReadError::Deadline(_) | ReadError::Refused(Refusal::Overloaded { .. })))
+                if attempts < ATTEMPTS_MAX =>
+            {
+                attempts += 1;
+                sleep(RETRY_PAUSE).await;
+            }
+            Err(error) => return Err(Setback::Failed(error.to_string())),
+        }
+    }
+}
+
 fn note_keys(chunk: &Chunk, imported: &Imported, claims: &mut Claims) -> io::Result<()> {
     for (position, key) in &imported.claims {
         let mut hasher = Xxh3Default::new();
         chunk.batch.rows[*position as usize].hash(&mut hasher);
-        let row_hash = hasher.finish();
-        claims.add(key, Use::Claims { row_hash }, chunk.lines[*position as usize])?;
+        claims.add_claim(key, hasher.finish(), chunk.lines[*position as usize])?;
     }
     for (position, key) in &imported.deferred {
-        claims.add(key, Use::Needs, chunk.lines[*position as usize])?;
+        claims.add_need(key, chunk.lines[*position as usize])?;
     }
     Ok(())
 }

@@ -53,6 +53,10 @@ impl Serialize for Datum {
             Self::Float(number) if number.is_finite() => serializer.serialize_f64(*number),
             Self::Float(_) => serializer.collect_str(self),
             Self::Text(text) => serializer.serialize_str(text),
+            // As a text, an import would take these for PostgreSQL's digits of other bytes.
+            Self::Bytes(bytes) if bytes.as_bytes().starts_with(b"\\x") && serializer.is_human_readable() => {
+                serializer.collect_map([("hex", bytes.hex())])
+            }
             Self::Bytes(bytes) => bytes.serialize(serializer),
             Self::List(elements) => serializer.collect_seq(elements),
             Self::Map(entries) if entries.iter().all(|(key, _)| matches!(key, Self::Text(_))) => {

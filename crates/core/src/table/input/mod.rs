@@ -9,5 +9,5 @@ mod scalars;
 mod value;
 
 pub(super) use parsing::{ParsedRow, ParsesRows, Source, field_names, parse};
-pub use scalars::is_same_word;
+pub use scalars::{is_json_literal, is_same_word};
 pub use value::Input;

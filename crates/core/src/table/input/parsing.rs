@@ -69,7 +69,10 @@ pub(in crate::table) enum Source<'a> {
 impl<'a> Source<'a> {
     pub(in crate::table) fn of(input: &'a Input) -> Self {
         match input {
-            Input::Map(entries) => Self::Fields(entries.iter().map(|(name, value)| (name, value)).collect()),
+            // `{"hex": ...}` may be the bytes of the whole row, as a scan shows a `Number`.
+            Input::Map(entries) if input.hex_digits().is_none() => {
+                Self::Fields(entries.iter().map(|(name, value)| (name, value)).collect())
+            }
             whole => Self::Whole(whole),
         }
     }

@@ -157,7 +157,7 @@ impl<'a> Reader<'a> {
         let number = match self.input() {
             Input::Number(digits) => Ok(digits.into()),
             Input::Text(text) => scalars::number(text, Marks::Point),
-            Input::Cell(text) => scalars::number(text, self.context.marks),
+            Input::Cell(text) | Input::Quoted(text) => scalars::number(text, self.context.marks),
             _ => Err("is not a number"),
         };
         number.map_err(|why| self.mismatch(why))
@@ -203,11 +203,21 @@ impl<'a> Reader<'a> {
     }
 
     fn newtype(self, name: &str) -> Result<Self, Mismatch> {
-        // Over HTTP, a `Number` is read as its bytes.
-        if name == BARE && !matches!(self.input().structure(), Input::List(_) | Input::Map(_)) {
-            return Ok(self.with(Node::Number(self.integer()?)));
+        if name != BARE {
+            return Ok(self);
         }
-        Ok(self)
+        // Over HTTP, a `Number` is read as its bytes, which are a text if they are valid UTF-8.
+        let number = match self.input().structure() {
+            Input::List(_) | Input::Map(_) => return Ok(self),
+            Input::Text(text)
+                if text.contains('\0')
+                    && let Ok(bytes) = text.as_bytes().try_into() =>
+            {
+                i64::from_le_bytes(bytes)
+            }
+            _ => self.integer()?,
+        };
+        Ok(self.with(Node::Number(number)))
     }
 
     /// The elements of a list, or of a tuple of this length.
@@ -299,15 +309,16 @@ impl<'a> Reader<'a> {
         let is_json = type_name.starts_with("serde_json::");
         let number = |digits: &'a str| {
             if let Ok(number) = digits.parse() {
-                return Untyped::Unsigned(number);
+                return Ok(Untyped::Unsigned(number));
             }
             if let Ok(number) = digits.parse() {
-                return Untyped::Signed(number);
+                return Ok(Untyped::Signed(number));
             }
             match digits.parse() {
+                Ok(float) if scalars::is_exact(float, digits) => Ok(Untyped::Float(float)),
+                _ if is_json => Err(self.mismatch("would be rounded in a JSON value; make it a string")),
                 // Serde may be buffering this for a decimal, which takes all digits from a text.
-                Ok(float) if is_json || scalars::is_exact(float, digits) => Untyped::Float(float),
-                _ => Untyped::Text(digits.into()),
+                _ => Ok(Untyped::Text(digits.into())),
             }
         };
         Ok(match (self.node, self.input().structure()) {
@@ -319,11 +330,16 @@ impl<'a> Reader<'a> {
             }
             (_, Input::Null | Input::Empty) => Untyped::Null,
             (_, Input::Bool(truth)) => Untyped::Bool(*truth),
-            (_, Input::Number(digits)) => number(digits),
-            (_, Input::Cell(text)) if scalars::is_json_number(text) => number(text),
+            (_, Input::Number(digits)) => number(digits)?,
+            (_, Input::Cell(text)) if scalars::is_json_number(text) => number(text)?,
             (_, Input::Cell(text)) if text == "true" || text == "false" => Untyped::Bool(text == "true"),
             (_, Input::Cell(text)) if text == "null" && is_json => Untyped::Null,
-            (_, Input::Text(text) | Input::Cell(text) | Input::Structured(text, _)) => Untyped::Text(text.into()),
+            (_, Input::Quoted(_)) if is_json => {
+                return Err(self.mismatch("is ambiguous in quotes; remove them, or triple them for a JSON string"));
+            }
+            (_, Input::Text(text) | Input::Cell(text) | Input::Quoted(text) | Input::Structured(text, _)) => {
+                Untyped::Text(text.into())
+            }
         })
     }
 }

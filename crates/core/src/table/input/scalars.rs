@@ -99,6 +99,11 @@ pub(super) fn is_json_number(text: &str) -> bool {
         && text.parse::<f64>().is_ok_and(f64::is_finite)
 }
 
+/// Whether a type that takes anything may read a cell as a number, a truth value or null.
+pub fn is_json_literal(text: &str) -> bool {
+    matches!(text, "true" | "false" | "null") || is_json_number(text)
+}
+
 /// A date, a time or a decimal in the form that its type reads. Left to themselves, `chrono` takes
 /// `03-04-22` for a day of the year 3, `jiff` drops an offset, and `rust_decimal` rounds.
 pub(super) fn canonical(notation: Notation, text: &str) -> Result<String, String> {

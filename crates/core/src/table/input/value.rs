@@ -28,13 +28,15 @@ pub enum Input {
     Cell(String),
     /// A cell that is also valid as JSON or as an array of PostgreSQL, with what it means as that.
     Structured(String, Box<Input>),
+    /// A cell such as `"12"`, whose quotes say that it is a text if the type takes anything.
+    Quoted(String),
 }
 
 impl Input {
     /// The characters of a string or a cell.
     pub fn text(&self) -> Option<&str> {
         match self {
-            Self::Text(text) | Self::Cell(text) | Self::Structured(text, _) => Some(text),
+            Self::Text(text) | Self::Cell(text) | Self::Quoted(text) | Self::Structured(text, _) => Some(text),
             Self::Empty => Some(""),
             _ => None,
         }
@@ -70,7 +72,9 @@ impl Input {
             Self::Null => "null".to_owned(),
             Self::Bool(truth) => truth.to_string(),
             Self::Number(digits) => cut(digits),
-            Self::Text(text) | Self::Cell(text) | Self::Structured(text, _) => format!("{:?}", cut(text)),
+            Self::Text(text) | Self::Cell(text) | Self::Quoted(text) | Self::Structured(text, _) => {
+                format!("{:?}", cut(text))
+            }
             Self::List(_) => "a list".to_owned(),
             Self::Map(_) => "an object".to_owned(),
             Self::Empty => "an empty cell".to_owned(),

@@ -149,6 +149,10 @@ type Member<T, Name> = Name extends keyof T ? T[Name] : unknown;
 export type NameIn<Api, Kind> = keyof Member<Api, Kind> & string;
 /** A part of one of those, such as the `output` of a query. */
 export type TypeIn<Api, Kind, Name, Part> = Member<Member<Member<Api, Kind>, Name>, Part>;
+/** The names of the tables that are no totals. */
+type Writable<Api> = {
+    [Name in NameIn<Api, "tables">]: TypeIn<Api, "tables", Name, "isTotal"> extends true ? never : Name;
+}[NameIn<Api, "tables">];
 /** Closes a signature to clients with an `Api`, so that a wrong call cannot fall back on it. */
 type Untyped<Api, T> = unknown extends Api ? T : never;
 /** Closes one to the others, where `call<any>` would otherwise choose it. */
@@ -180,10 +184,10 @@ export declare class Plimsoll<Api = unknown> {
     /** Writes a value, and returns the transaction's timestamp. */
     put(key: Data, value: Data, id?: string): Promise<string>;
     /** Writes a whole row with its index entries, and returns the transaction's timestamp. */
-    putRow<Name extends NameIn<Api, "tables">>(table: Typed<Api, Name>, key: TypeIn<Api, "tables", Name, "key">, row: TypeIn<Api, "tables", Name, "row">, id?: string): Promise<string>;
+    putRow<Name extends Writable<Api>>(table: Typed<Api, Name>, key: TypeIn<Api, "tables", Name, "key">, row: TypeIn<Api, "tables", Name, "row">, id?: string): Promise<string>;
     putRow(table: Untyped<Api, string>, key: unknown, row: unknown, id?: string): Promise<string>;
     /** Replaces these fields of a row, and returns the transaction's timestamp. */
-    updateRow<Name extends NameIn<Api, "tables">>(table: Typed<Api, Name>, key: TypeIn<Api, "tables", Name, "key">, fields: Partial<TypeIn<Api, "tables", Name, "row">>, id?: string): Promise<string>;
+    updateRow<Name extends Writable<Api>>(table: Typed<Api, Name>, key: TypeIn<Api, "tables", Name, "key">, fields: Partial<TypeIn<Api, "tables", Name, "row">>, id?: string): Promise<string>;
     updateRow(table: Untyped<Api, string>, key: unknown, fields: object, id?: string): Promise<string>;
     /** Deletes a key, and returns whether it existed. */
     delete(key: Data, id?: string): Promise<boolean>;

@@ -209,6 +209,7 @@ mod sensors {
 
     #[derive(Clone, Debug, Serialize, Deserialize, Row)]
     #[row(table = "bills", key = sent)]
+    #[row(total(amount, by = payer))]
     struct Bill {
         sent: jiff::Timestamp,
         #[row(index)]

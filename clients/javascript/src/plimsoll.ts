@@ -273,6 +273,11 @@ export type NameIn<Api, Kind> = keyof Member<Api, Kind> & string;
 /** A part of one of those, such as the `output` of a query. */
 export type TypeIn<Api, Kind, Name, Part> = Member<Member<Member<Api, Kind>, Name>, Part>;
 
+/** The names of the tables that are no totals. */
+type Writable<Api> = {
+  [Name in NameIn<Api, "tables">]: TypeIn<Api, "tables", Name, "isTotal"> extends true ? never : Name;
+}[NameIn<Api, "tables">];
+
 /** Closes a signature to clients with an `Api`, so that a wrong call cannot fall back on it. */
 type Untyped<Api, T> = unknown extends Api ? T : never;
 
@@ -361,7 +366,7 @@ export class Plimsoll<Api = unknown> {
   }
 
   /** Writes a whole row with its index entries, and returns the transaction's timestamp. */
-  putRow<Name extends NameIn<Api, "tables">>(
+  putRow<Name extends Writable<Api>>(
     table: Typed<Api, Name>,
     key: TypeIn<Api, "tables", Name, "key">,
     row: TypeIn<Api, "tables", Name, "row">,
@@ -373,7 +378,7 @@ export class Plimsoll<Api = unknown> {
   }
 
   /** Replaces these fields of a row, and returns the transaction's timestamp. */
-  updateRow<Name extends NameIn<Api, "tables">>(
+  updateRow<Name extends Writable<Api>>(
     table: Typed<Api, Name>,
     key: TypeIn<Api, "tables", Name, "key">,
     fields: Partial<TypeIn<Api, "tables", Name, "row">>,

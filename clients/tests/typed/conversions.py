@@ -73,6 +73,13 @@ def check_dates_and_decimals(db: Client) -> None:
     assert list(db.scan([key], table="bills")) == [(key, row)]
     assert not list(db.scan(table="bills", index="bills.by-payer", starting_with="SN"))
 
+    [(payer, total)] = db.scan(table="bills.amount-by-payer")
+    assert (payer, total["count"], total["sum"] - charged["amount"]) == ("SMITH", 1, 0)
+
+
+def wrong(db: Client) -> None:
+    db.put_row("bills.amount-by-payer", "SMITH", {"count": 0, "sum": Decimal(0)})  # type: ignore
+
 
 async def check_with_asyncio(node: str) -> None:
     async with AsyncClient(node, deadline=90) as db:

@@ -49,4 +49,14 @@ export async function check(node: string): Promise<void> {
   const bills = (startingWith: string) => db.scan([], { table: "bills", index: "bills.by-payer", startingWith });
   same((await bills("SM").next()).value?.[0], charged.sent);
   same((await bills("SN").next()).done, true);
+
+  const [payer, total] = (await db.scan([], { table: "bills.amount-by-payer" }).next()).value!;
+  same([payer, total.count, Number(total.sum)], ["SMITH", 1, Number(charged.amount)]);
+}
+
+export async function wrong(db: Client): Promise<void> {
+  // @ts-expect-error
+  await db.putRow("bills.amount-by-payer", "SMITH", { count: 0, sum: "0" });
+  // @ts-expect-error
+  await db.updateRow("bills.amount-by-payer", "SMITH", { count: 0 });
 }

@@ -89,7 +89,8 @@ impl Writer<'_> {
     fn table(self, table: &TableTypes) -> String {
         let (name, key, row) = (quoted(table.name), self.of(&table.key), self.of(&table.row));
         let index = union(table.indexes.iter().copied().map(quoted), "never");
-        format!("    {name}: {{ key: {key}; row: {row}; index: {index} }};\n")
+        let mark = if table.is_writable { "" } else { "; isTotal: true" };
+        format!("    {name}: {{ key: {key}; row: {row}; index: {index}{mark} }};\n")
     }
 
     fn feed(self, feed: &FeedTypes) -> String {

@@ -40,6 +40,7 @@ async fn calls(db: &Plimsoll, load: Load, clients: u64, count: u64) -> Fallible<
     for _ in 0..clients {
         let (db, begun) = (db.clone(), Arc::clone(&begun));
         tasks.spawn(async move {
+            #[allow(clippy::disallowed_methods, reason = "it measures how long a call waits")]
             let began = Instant::now();
             while let Some(number) = Some(begun.fetch_add(1, Relaxed)).filter(|number| *number < count) {
                 let call = match load {

@@ -212,7 +212,8 @@ impl Kit {
                 .into_iter()
                 .chain(scenario.kit.deploys_freely.then_some(third));
             for (index, kinds) in programs.enumerate() {
-                let is_separate = scenario.kit.is_compiled_separately && (index == 1 || random.chance(0.5));
+                let is_separate = scenario.kit.stays_separate
+                    || scenario.kit.is_compiled_separately && (index == 1 || random.chance(0.5));
                 let mut builds = Vec::from_iter(registries[..2].get(index).cloned());
                 while builds.len() < if is_separate { topology.node_count() } else { 1 } {
                     builds.push(compile(kinds, registries.len() as u64));
@@ -227,6 +228,9 @@ impl Kit {
                 Seed(seed).stream("kit.deploys"),
                 Box::new(move || seen.borrow().replies.len() >= count),
             );
+            if scenario.kit.stays_separate {
+                world.deploy_nothing();
+            }
             if scenario.kit.deploys_freely {
                 world.deploy_freely();
             }

@@ -8,6 +8,9 @@ pub struct KitConfig {
     /// Nodes compile some releases themselves, so that each has a build of its own. With groups,
     /// the nodes of a zone share theirs, since a build needs a member in every group.
     pub is_compiled_separately: bool,
+    /// They do so with the first release, which is never replaced. So no build has a majority, and
+    /// all results are held for the whole run.
+    pub stays_separate: bool,
     /// There is a third release, deploys overlap and go in any order, and some follow the rules of
     /// a StatefulSet.
     pub deploys_freely: bool,

@@ -109,6 +109,11 @@ impl<C: Clients> World<C> {
         self.operator.as_mut().expect("there are deploys").is_free = true;
     }
 
+    /// Keeps the first release for the whole run.
+    pub(crate) fn deploy_nothing(&mut self) {
+        self.operator.as_mut().expect("there are deploys").deploys_max = 0;
+    }
+
     /// Leaves it at one deploy, which begins in the first half of the load if the cluster is ready.
     pub(super) fn deploy_only_once(&mut self) {
         let operator = self.operator.as_mut().expect("there are deploys");

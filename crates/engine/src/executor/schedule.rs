@@ -12,6 +12,7 @@ mod links;
 mod writers;
 
 pub(crate) use links::Link;
+pub(crate) use writers::Writers;
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -29,7 +30,7 @@ use plimsoll_core::thunk::{Resolve, Terms};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Footprint, Record, Transaction, Versioned};
 use plimsoll_store::Portion;
-use writers::{Writers, within};
+use writers::within;
 
 /// The record that has its turn and those behind it, as far as they were added.
 #[derive(Debug, Default)]

@@ -6,12 +6,13 @@
 //! it. Such a chain has one build, and leaves out no call that its group runs, so a voiding can
 //! take all records after any one of them.
 //!
-//! The writes of a record that another group runs are not known here yet. After one of those, the
-//! chain goes on only with records that the schedule has found to depend on nothing unfinished.
+//! The chain passes over records that need no held result here: repetitions, built-in thunks, and
+//! records that another group runs. It goes on with the calls that cannot read what those may
+//! write, so each of them may still be skipped or voided alone.
 //!
-//! Without groups, the chain also passes over records that need no held result: repetitions, and
-//! built-in thunks, which every replica runs in their turn. No result in the chain depends on what
-//! such a thunk does, so it may still be skipped alone.
+//! A record that changes the catalog or a system key may affect any call. Without groups it ends
+//! the chain. With groups, the chain still goes on with records that the schedule has found to
+//! depend on nothing unfinished.
 
 mod passed;
 
@@ -23,7 +24,7 @@ use std::sync::Arc;
 use self::passed::Passed;
 use crate::engine::state::shared::Shared;
 use crate::engine::state::snapshot::Snapshot;
-use crate::executor::{Case, Decision, Journal, Release, SerialExecutor, Source, lacking, merged};
+use crate::executor::{Decision, Journal, Prospect, Release, SerialExecutor, Source, lacking, merged};
 use crate::replica::ReplicaState;
 use plimsoll_core::id::{GroupId, TransactionId};
 use plimsoll_core::key::{Direction, Key, KeyRange, Value};
@@ -40,14 +41,23 @@ const LINK_BYTES: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct Held {
     chain: VecDeque<Link>,
+    /// The last record that is in the chain or was passed over.
+    examined: Option<Timestamp>,
     /// The record of the chain that gives each id its outcome.
-    ids: BTreeMap<TransactionId, Timestamp>,
+    ids: BTreeMap<TransactionId, FirstRecord>,
     /// The last write to each key, if this node's build runs the chain.
     written: BTreeMap<Key, (Timestamp, Option<Value>)>,
     /// The last record that may change more than `written` shows, unless it is applied.
     opaque: Option<Timestamp>,
     passed: Passed,
     bytes: usize,
+}
+
+#[derive(Debug)]
+struct FirstRecord {
+    at: Timestamp,
+    /// `None` without groups.
+    home: Option<GroupId>,
 }
 
 #[derive(Debug)]
@@ -64,13 +74,25 @@ impl Held {
         self.chain.back().map(|link| link.at)
     }
 
+    /// The record after which the chain is extended.
+    pub(super) fn examined(&self) -> Option<Timestamp> {
+        self.examined
+    }
+
     /// Forgets the records below `turn`, which are applied.
     pub(super) fn pass_below(&mut self, turn: Timestamp) {
+        if self.last().is_none_or(|last| last < turn) {
+            // The next chain begins with a record in its turn, which depends on none of this.
+            if self.examined.is_some() {
+                *self = Self::default();
+            }
+            return;
+        }
         self.opaque.take_if(|at| *at < turn);
         self.passed.forget_below(turn);
         while let Some(link) = self.chain.pop_front_if(|link| link.at < turn) {
             let id = link.record.transaction.id;
-            if self.ids.get(&id) == Some(&link.at) {
+            if self.ids.get(&id).is_some_and(|first| first.at == link.at) {
                 self.ids.remove(&id);
             }
             self.bytes -= link.bytes;
@@ -83,7 +105,7 @@ impl Held {
     }
 
     /// Lengthens the chain by the results that the journal has or this node can compute. `records`
-    /// are those after the chain, or from the one in turn on, each with the bound of its batch.
+    /// follow the [examined](Self::examined) ones, each with the bound of its batch.
     pub(super) fn extend<'a, S: ReplicaState>(
         &mut self,
         shared: &Shared<S>,
@@ -94,14 +116,15 @@ impl Held {
         let (group, mut computed) = (shared.id, Vec::new());
         for (&(at, ref record), upto) in records {
             let transaction = &record.transaction;
-            let mut case = None;
+            let mut prospect = None;
             if group != GroupId::ROOT {
-                case = pipeline.ask_partners(group, |all| all.case_to_run(at, transaction));
-                if case.is_none() || transaction.header.build.is_none() {
-                    self.opaque = self.opaque.max(Some(at));
-                    continue;
-                }
-            } else if self.passes_over(executor, (at, transaction), journal) {
+                let Some(found) = pipeline.ask_partners(group, |all| all.prospect(at, transaction)) else {
+                    break;
+                };
+                prospect = Some(found);
+            }
+            if self.passes_over((group, executor), (at, record), prospect.as_ref(), journal) {
+                self.examined = Some(at);
                 continue;
             }
             if self.bytes >= bytes_max || !self.admits((at, transaction), group, journal) {
@@ -116,15 +139,17 @@ impl Held {
             let effects = match source {
                 // No thunk of this node runs over the writes of another build.
                 Source::Journal(_) if executor.registry().foreign(transaction).is_some() => None,
-                source => match self.effects_of((shared, executor), (at, transaction), source, upto, case.as_mut()) {
+                source => match self.effects_of((shared, executor), (at, transaction), source, upto, prospect.as_mut())
+                {
                     None => break,
                     effects => effects,
                 },
             };
             let is_void = effects.as_ref().map_or(is_void, |effects| effects.outcome.is_void());
-            // A void record leaves its id free. With groups only the id's home can tell that.
-            if !is_void || group != GroupId::ROOT {
-                self.ids.insert(transaction.id, at);
+            // A void record leaves its id free.
+            if !is_void {
+                let home = prospect.as_ref().and_then(Prospect::home);
+                self.ids.insert(transaction.id, FirstRecord { at, home });
             }
             computed.extend(
                 effects
@@ -133,7 +158,7 @@ impl Held {
                     .map(|new| (at, Journal::result_of(new))),
             );
             self.push((at, record), effects, |key| {
-                case.as_ref().is_none_or(|case| case.owns(key))
+                prospect.as_ref().is_none_or(|prospect| prospect.case.owns(key))
             });
         }
         pipeline.go_aside(None);
@@ -142,26 +167,57 @@ impl Held {
         }
     }
 
-    /// Whether a database without groups needs no held result for this record, so that the chain
-    /// can go on behind it.
+    /// Whether this replica needs no held result for a record, and the chain can go on behind it.
+    /// There is a `prospect` if there are groups.
     fn passes_over<V: Versions>(
         &mut self,
-        executor: &SerialExecutor<V>,
-        (at, transaction): (Timestamp, &Transaction),
+        (group, executor): (GroupId, &SerialExecutor<V>),
+        (at, record): (Timestamp, &Arc<Record>),
+        prospect: Option<&Prospect>,
         journal: &Journal,
     ) -> bool {
+        let transaction = &record.transaction;
+        // The record in turn is held, so it needs its result.
         if self.chain.is_empty() {
             return false;
         }
-        // An outcome that is applied is final.
-        if executor.is_repeated(at, transaction) {
+        if self.is_inert((group, executor), (at, transaction), prospect, journal) {
             return true;
         }
-        if transaction.header.build.is_none() {
-            return self.passed.add(at, transaction);
+        if transaction.header.build.is_some() && prospect.is_none_or(|prospect| prospect.runs_here) {
+            return false;
         }
+        if self.passed.add(at, record, prospect) {
+            return true;
+        }
+        // Only a group's schedule can tell which later records do not depend on this one.
+        if prospect.is_none() {
+            return false;
+        }
+        self.opaque = self.opaque.max(Some(at));
+        true
+    }
+
+    /// Whether a record is certain to change nothing that a thunk can read.
+    fn is_inert<V: Versions>(
+        &self,
+        (group, executor): (GroupId, &SerialExecutor<V>),
+        (at, transaction): (Timestamp, &Transaction),
+        prospect: Option<&Prospect>,
+        journal: &Journal,
+    ) -> bool {
+        // A home by key may differ among the records of an id, and then knows nothing of the first.
+        let home = prospect.and_then(Prospect::home);
+        let repeats_chain = self.ids.get(&transaction.id).is_some_and(|first| first.home == home);
         // The first record of the id can be voided only together with this one.
-        self.ids.contains_key(&transaction.id) && self.admits((at, transaction), GroupId::ROOT, journal)
+        if repeats_chain && self.admits((at, transaction), group, journal) {
+            return true;
+        }
+        match prospect {
+            Some(prospect) => prospect.is_inert(transaction, executor),
+            // An outcome that is applied is final.
+            None => executor.is_repeated(at, transaction),
+        }
     }
 
     /// What the next record's thunk does, if this node can tell that before the chain is applied.
@@ -171,7 +227,7 @@ impl Held {
         (at, transaction): (Timestamp, &Transaction),
         source: Source,
         upto: Hlc,
-        case: Option<&mut Case>,
+        prospect: Option<&mut Prospect>,
     ) -> Option<Effects> {
         let is_poison = || shared.pipeline().notes().deadly().any(|poison| poison == at);
         let effects_over = |view: &dyn View| match source {
@@ -189,7 +245,7 @@ impl Held {
         };
         let is_new = !self.ids.contains_key(&transaction.id) && !self.passed.may_settle(transaction.id);
         let sees_all = self.opaque.is_none() && is_new;
-        let Some(case) = case else {
+        let Some(Prospect { case, role, .. }) = prospect else {
             if !sees_all || executor.compute_without_thunk(at, transaction).is_some() {
                 return None;
             }
@@ -199,7 +255,8 @@ impl Held {
             return effects;
         };
         let (ahead, mut effects) = (Snapshot::of_record(shared, at), None);
-        let state: &dyn View = if sees_all {
+        // With groups a record says what it may read, so no thunk has to be abandoned.
+        let state: &dyn View = if sees_all && !self.passed.may_write_for(transaction, *role) {
             &with_held
         } else {
             case.was_attempted().then_some(&ahead)?
@@ -249,6 +306,7 @@ impl Held {
         self.opaque = self.opaque.max(is_opaque.then_some(at));
         self.bytes += link.bytes;
         self.chain.push_back(link);
+        self.examined = Some(at);
     }
 }
 

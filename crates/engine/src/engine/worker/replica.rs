@@ -282,9 +282,11 @@ impl<S: ReplicaState> Replica<S> {
     #[cold]
     fn hold_from(&mut self, turn: Timestamp) {
         self.held.pass_below(turn);
-        let last = self.held.last();
+        let examined = self.held.examined();
         let records = self.backlog.iter().flat_map(|(batch, _)| {
-            let first = batch.records.partition_point(|(at, _)| *at < turn || Some(*at) <= last);
+            let first = batch
+                .records
+                .partition_point(|(at, _)| *at < turn || Some(*at) <= examined);
             batch.records[first..].iter().map(|record| (record, batch.upto))
         });
         self.held.extend(&self.shared, records);

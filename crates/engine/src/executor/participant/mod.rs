@@ -24,7 +24,7 @@ use super::pager::Pager;
 use super::schedule::Schedule;
 use super::serial::SerialExecutor;
 pub(crate) use exchange::{Exchange, as_seen_by, read_in};
-pub(crate) use partners::{Output, Partners};
+pub(crate) use partners::{Output, Partners, Prospect};
 use plimsoll_core::groups::{Given, GroupSet, Layout, Unread, Values};
 use plimsoll_core::handoff::{Batch, Gift, Reach};
 use plimsoll_core::id::GroupId;

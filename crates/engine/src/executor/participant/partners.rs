@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::super::computed::Computed;
-use super::super::schedule::{Link, Role, Schedule};
+use super::super::schedule::{Link, Role, Schedule, Writers};
+use super::super::serial::SerialExecutor;
 use super::inbox::Inbox;
 use super::kept;
 use super::starts::ForeignWrites;
@@ -52,6 +53,43 @@ pub(crate) struct Output {
     pub(crate) sums: Vec<PairSum>,
     /// The prices of costly transactions whose thunks this group answers for.
     pub(crate) prices: Vec<(Timestamp, u64)>,
+}
+
+/// How a record stands before its turn, whether or not earlier ones have their results.
+#[derive(Debug)]
+pub(crate) struct Prospect {
+    pub(crate) case: Case,
+    pub(crate) role: Role,
+    /// Whether it has no result yet, and this group is to run its thunk.
+    pub(crate) runs_here: bool,
+}
+
+impl Prospect {
+    /// The group that keeps the outcome of its id; `None` if it gets none.
+    pub(crate) fn home(&self) -> Option<GroupId> {
+        match self.case.kind {
+            Kind::Routed(route) => Some(route.home),
+            Kind::Void | Kind::Forget(_) => None,
+        }
+    }
+
+    /// Whether it is certain to change nothing that a thunk can read, because it is void, repeats
+    /// an id, or only deletes contributions. Contributions and applied outcomes are final.
+    pub(crate) fn is_inert<V: Versions>(&self, transaction: &Transaction, executor: &SerialExecutor<V>) -> bool {
+        let Some(home) = self.home() else {
+            return true;
+        };
+        let ends_record = |(_, given): &(_, Given)| {
+            *given == Given::Absent || matches!(given.contribution(), Some(Contribution::Repeated))
+        };
+        self.case.received.iter().any(ends_record)
+            || home == self.case.group && executor.is_repeated(self.case.at, transaction)
+    }
+
+    /// An empty set of writers under the map of this record.
+    pub(crate) fn no_writers(&self) -> Writers {
+        Writers::in_group(self.case.group, &self.case.layout)
+    }
 }
 
 #[derive(Debug)]
@@ -160,15 +198,18 @@ impl Partners {
         }
     }
 
-    /// The same for any record, if it has no result yet and this group is to run its thunk.
-    pub(crate) fn case_to_run(&self, at: Timestamp, transaction: &Transaction) -> Option<Case> {
+    /// How the record at `at` stands; `None` if it is applied.
+    pub(crate) fn prospect(&self, at: Timestamp, transaction: &Transaction) -> Option<Prospect> {
         let slot = &self.slots[self.place(at)?];
-        let runs_here = || Route::runners(transaction, self.layout.map()).contains(self.group);
-        let is_open = !slot.has_result && matches!(slot.kind, Kind::Routed(_)) && runs_here();
-        let mut case = is_open.then(|| self.case_as_it_stands(at))?;
+        let is_open = !slot.has_result && matches!(slot.kind, Kind::Routed(_));
+        let mut case = self.case_as_it_stands(at);
         // Earlier records may lack their results, so start values cannot be completed.
         case.received.retain(|(_, given)| !given.is_start());
-        Some(case)
+        Some(Prospect {
+            case,
+            role: self.role_of(transaction),
+            runs_here: is_open && Route::runners(transaction, self.layout.map()).contains(self.group),
+        })
     }
 
     /// Whether a contribution has come since the attempt began.

@@ -17,7 +17,7 @@ use plimsoll_core::transaction::Footprint;
 type Records = BTreeSet<Timestamp>;
 
 #[derive(Debug, Default)]
-pub(super) struct Writers {
+pub(crate) struct Writers {
     /// The group of the replica; `None` if it has all keys.
     pub(super) seat: Option<(GroupId, Arc<Layout>)>,
     /// Whether these are the writers of the other groups' keys.
@@ -30,9 +30,22 @@ pub(super) struct Writers {
 }
 
 impl Writers {
-    /// Adds a record, and returns those for which it has to wait.
-    pub(super) fn add(&mut self, at: Timestamp, footprint: &Footprint, claims: &[Claim], is_open: bool) -> Records {
-        let (claims, mut awaited) = (self.claims(claims, is_open), Records::new());
+    /// No writers yet of the keys of `group`.
+    pub(crate) fn in_group(group: GroupId, layout: &Arc<Layout>) -> Self {
+        Self {
+            seat: Some((group, Arc::clone(layout))),
+            ..Self::default()
+        }
+    }
+
+    /// The records for which a later one with this footprint and these claims has to wait.
+    pub(crate) fn awaited_by(&self, footprint: &Footprint, claims: &[Claim], is_open: bool) -> Records {
+        self.overlapping(footprint, &self.claims(claims, is_open))
+    }
+
+    #[inline]
+    fn overlapping(&self, footprint: &Footprint, claims: &[(Region, Mode)]) -> Records {
+        let mut awaited = Records::new();
         for key in footprint
             .reads
             .iter()
@@ -48,6 +61,13 @@ impl Writers {
                 Region::Prefix(prefix) => awaited.extend(self.of_range(&KeyRange::prefix(prefix.clone()))),
             }
         }
+        awaited
+    }
+
+    /// Adds a record, and returns those for which it has to wait.
+    pub(crate) fn add(&mut self, at: Timestamp, footprint: &Footprint, claims: &[Claim], is_open: bool) -> Records {
+        let claims = self.claims(claims, is_open);
+        let awaited = self.overlapping(footprint, &claims);
         for (region, mode) in claims.into_iter().filter(|(_, mode)| *mode != Mode::Reads) {
             let writers = match region {
                 Region::Partition(hash) => self.partitions.entry(hash).or_default(),
@@ -75,7 +95,7 @@ impl Writers {
     }
 
     /// Removes a record whose writes are known.
-    pub(super) fn remove(&mut self, at: Timestamp, footprint: &Footprint, claims: &[Claim], is_open: bool) {
+    pub(crate) fn remove(&mut self, at: Timestamp, footprint: &Footprint, claims: &[Claim], is_open: bool) {
         for key in &footprint.writes {
             if self.keys.get(key) == Some(&at) {
                 self.keys.remove(key);
@@ -90,7 +110,7 @@ impl Writers {
         }
     }
 
-    pub(super) fn of_key(&self, key: &Key) -> impl Iterator<Item = &Timestamp> {
+    pub(crate) fn of_key(&self, key: &Key) -> impl Iterator<Item = &Timestamp> {
         // The writers of a row also write the entries of its history, and do not declare those.
         let key = history::row_in(key).map_or(Cow::Borrowed(key), |row| Cow::Owned(Key::new(row)));
         let of_key = self.keys.get(&*key);
@@ -103,7 +123,7 @@ impl Writers {
             .chain(of_prefixes)
     }
 
-    pub(super) fn of_range(&self, range: &KeyRange) -> impl Iterator<Item = &Timestamp> {
+    pub(crate) fn of_range(&self, range: &KeyRange) -> impl Iterator<Item = &Timestamp> {
         // The writer of any row may add an entry to a history.
         static ROWS: LazyLock<KeyRange> = LazyLock::new(|| KeyRange::from(Key::default()));
         let range = if history::overlaps(range) { &*ROWS } else { range };

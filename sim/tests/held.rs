@@ -5,6 +5,7 @@
 use plimsoll::prelude::*;
 use plimsoll::thunk::Put;
 use plimsoll_sim::Kit;
+use plimsoll_sim::scenario::{CrashConfig, Place};
 
 const COUNTERS: Table<u64, u64> = Table::new("counters");
 const SUMS: Table<u64, u64> = Table::new("sums");
@@ -126,4 +127,24 @@ fn a_held_result_of_a_group_sees_what_the_records_that_were_passed_over_write() 
 fn held_results_across_groups_stay_serial_among_repeated_and_void_records() {
     let program = || with_puts(counting(), 2).workload(|_| insert());
     between_regions(program, 1.0).clients(12).groups(2).run();
+}
+
+/// The node is back too soon to count as gone, but stays suspended, and so can issue no call.
+#[test]
+fn with_groups_another_build_takes_over_from_a_node_in_a_crash_loop() {
+    let switches_with_crashes_of = |node| {
+        let crash = move |at_s: u32| CrashConfig {
+            place: Place::Node(node),
+            at_s: at_s.into(),
+            restart_after_s: Some(0.1),
+            at_sync: None,
+            at_send: None,
+            resign: false,
+        };
+        let kit = between_regions(counting, 0.0).groups(1).clients(3).seconds(20);
+        let kit = kit.scenario(move |scenario| scenario.faults.crash = Vec::from_iter((5..20).map(crash)));
+        kit.run().faults["switch"]
+    };
+    // Only one of the nodes has the active build.
+    assert!([2, 1, 3].into_iter().any(|node| switches_with_crashes_of(node) > 1));
 }

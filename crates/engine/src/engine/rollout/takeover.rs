@@ -86,11 +86,11 @@ impl Takeover {
     }
 }
 
-/// Whether some group has no live member with the active build. Before the first switch: whether no
-/// build can get there by a majority, and one could take over.
+/// Whether the active build lacks a live node to issue its calls, or to run them in some group.
+/// Before the first switch: whether no build can get there by a majority, and one could take over.
 fn is_vacant(cx: &Context, now: Monotonic) -> bool {
     if let Some(active) = cx.active_build() {
-        return !cx.can_serve(active, now);
+        return !cx.can_serve(active, now) || !can_issue(cx, active, now);
     }
     let members = cx.root.all_members();
     let builds = || members.iter().filter_map(|member| cx.root.build_of(*member));
@@ -98,6 +98,13 @@ fn is_vacant(cx: &Context, now: Monotonic) -> bool {
     BTreeSet::from_iter(builds()).len() > 1
         && !builds().any(has_majority)
         && builds().any(|build| cx.can_serve(build, now))
+}
+
+/// With groups, only the front that admits a call can issue it, and only the active build admits
+/// calls. A node in a crash loop is live most of the time, but stays suspended as a coordinator.
+fn can_issue(cx: &Context, build: Build, now: Monotonic) -> bool {
+    let coordinators = &cx.root.membership().coordinators;
+    !cx.host.is_divided || cx.running(build, coordinators, now).next().is_some()
 }
 
 /// Whether a switch to the build of `node` leaves the tables as they are, or as a majority wants

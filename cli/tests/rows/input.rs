@@ -224,7 +224,7 @@ async fn a_batch_that_misses_its_deadline_is_sent_again_and_counted_once() {
     let file = ("a.csv", &b"key,value\n1,slow\n2,quick\n"[..]);
     let said = succeeded(&shop.import("slow", file, &["--deadline=3", "--json"]).await);
     assert_eq!(said, "{\"differing\":0,\"equal\":0,\"rows\":2}\n");
-    assert!(SLOW_READS.load(Ordering::Relaxed) >= 3);
+    assert!(HAS_DELAYED.iter().all(|delayed| delayed.load(Ordering::Relaxed)));
     assert_eq!(shop.done(&["scan", "--count", "--table=slow"]).await, "2\n");
     shop.database.shutdown().await;
 }

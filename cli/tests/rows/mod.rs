@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::IpAddr;
 use std::process::{Output, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -95,17 +95,20 @@ enum Mixed {
     Text(String),
 }
 
-/// The first and the third time that a node reads the text `slow`, that outlasts a short deadline.
+/// The first dry run and the first transaction that read the text `slow` outlast a short deadline.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
 struct Slow(String);
 
-static SLOW_READS: AtomicU32 = AtomicU32::new(0);
+static HAS_DELAYED: [AtomicBool; 2] = [const { AtomicBool::new(false) }; 2];
 
 impl From<String> for Slow {
     #[allow(clippy::disallowed_methods, reason = "it stands for a busy node")]
     fn from(text: String) -> Self {
-        if text == "slow" && matches!(SLOW_READS.fetch_add(1, Ordering::Relaxed), 0 | 2) {
+        let is_dry_run = std::thread::current()
+            .name()
+            .is_some_and(|name| name.contains("dry-run"));
+        if text == "slow" && !HAS_DELAYED[usize::from(is_dry_run)].swap(true, Ordering::Relaxed) {
             std::thread::sleep(Duration::from_secs(4));
         }
         Self(text)

@@ -2,8 +2,8 @@
 //!
 //! A stored row lists the entries that it has, and each entry names its row. So entries are removed
 //! whatever rule made them, and never another row's. A row need not list the entries that the
-//! [catalog's rules](super::index_rules) yield from its bytes. Rows without an annex have no list:
-//! the table's rule says which entries they may have. See `docs/internals/storage.md#rows`.
+//! catalog's rules yield from its bytes (`index_rules.rs`). Rows without an annex have no list: the
+//! table's rule says which entries they may have. See `docs/internals/storage.md#rows`.
 
 use smallvec::SmallVec;
 

@@ -74,7 +74,7 @@ def check_dates_and_decimals(db: Client) -> None:
     assert not list(db.scan(table="bills", index="bills.by-payer", starting_with="SN"))
 
     [(payer, total)] = db.scan(table="bills.amount-by-payer")
-    assert (payer, total["count"], total["sum"] - charged["amount"]) == ("SMITH", 1, 0)
+    assert (payer, total["count"], total["sum"]) == ("SMITH", 1, charged["amount"])
 
 
 def wrong(db: Client) -> None:

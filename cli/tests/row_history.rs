@@ -40,7 +40,7 @@ async fn a_history_is_shown_goes_through_an_export_and_is_forgotten() {
         .hlc
         .to_string();
     let support = database.limited_to("support".parse().unwrap());
-    support.submit(&charge(9_999, "ticket\u{9b}88")).await.unwrap();
+    support.submit(&charge(9_999, "\u{202e}\u{9b}88")).await.unwrap();
     database.shutdown().await;
 
     let history = ["history", "--table", "fees", "7"];
@@ -48,7 +48,7 @@ async fn a_history_is_shown_goes_through_an_export_and_is_forgotten() {
     let shown = succeeded(&stopped(&history));
     let expected = [
         r#"-  charge {"reason":""}  inserted {"cents":99,"id":7,"payer":"ann"}"#,
-        r#"support  charge {"reason":"ticket\u009b88"}  cents: 99 -> 9999"#,
+        r#"support  charge {"reason":"\u202e\u009b88"}  cents: 99 -> 9999"#,
     ];
     assert_eq!(untimed(&shown), expected);
     std::fs::write(&file, succeeded(&stopped(&["export"]))).unwrap();

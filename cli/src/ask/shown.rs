@@ -63,7 +63,8 @@ impl Form {
 
 /// Writes JSON on one line that is safe for a terminal: JSON itself escapes only some control characters.
 pub(crate) fn json_line(json: &serde_json::Value) -> String {
-    let escaped = |letter: char| match letter.is_control() {
+    let reorders_text = |letter| matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    let escaped = |letter: char| match letter.is_control() || reorders_text(letter) {
         true => format!("\\u{:04x}", u32::from(letter)),
         false => letter.to_string(),
     };

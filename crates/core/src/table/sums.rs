@@ -167,8 +167,10 @@ fn encode_integers(count: u64, sum: i128, key_type: &[u8]) -> Value {
     static ZERO: LazyLock<Value> =
         LazyLock::new(|| codec::encode_row(&Total::<i128>::default(), &[], 1).expect("a total is short"));
     with_buffer(|plain| {
-        codec::encode_plain(&(count, sum), plain);
         let mut row = Annexed::of(ZERO.as_bytes()).expect("a short row has an annex");
+        let shape = row.plain.strip_prefix(&[0, 0]).expect("each zero takes one byte");
+        codec::encode_plain(&(count, sum), plain);
+        plain.extend_from_slice(shape);
         row.plain = &plain[..];
         row.key_type = key_type;
         row.with(None, [])

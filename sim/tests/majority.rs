@@ -157,6 +157,13 @@ fn another_build_takes_over_from_a_sick_evaluator() {
     assert!(counts.contains_key("lasting-full-disk") && counts.contains_key("switch"));
 }
 
+/// Two of five nodes are sick. If the others were ready meanwhile, the operator would restart them,
+/// and each restart would begin the wait for the takeover anew.
+#[test]
+fn a_deploy_waits_for_a_takeover() {
+    assert!(sweep([56]).contains_key("switch"));
+}
+
 #[test]
 fn a_poison_call_is_skipped_without_an_operator() {
     assert!(sweep([89]).contains_key("call-skipped"));

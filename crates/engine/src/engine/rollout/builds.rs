@@ -252,7 +252,7 @@ impl Builds {
         if self.rules == Rules::UnderWay {
             return None;
         }
-        if !should_take_over(cx, &self.takeover, own, now.monotonic) {
+        if !should_take_over(cx, self.takeover.is_due(cx), own, now.monotonic) {
             (self.switch_at, self.rules) = (None, Rules::Untried);
             return None;
         }
@@ -329,7 +329,9 @@ impl Builds {
         let is_switching = match own == active.build {
             // The first switch replaces no build.
             true => active.switches > 1 && cx.owners().any(is_unconfirmed),
-            false => should_take_over(cx, &self.takeover, own, now) || cx.root.awaits_builds(now),
+            // A takeover needs a majority that has waited for it. If the deploy went on meanwhile,
+            // each restart would begin that wait anew.
+            false => should_take_over(cx, self.takeover.is_pending(cx), own, now) || cx.root.awaits_builds(now),
         };
         is_switching.then(|| Standing::Switching {
             refusal: self.refusal.clone(),
@@ -379,7 +381,7 @@ impl Rollout {
 
 /// Whether `own` should become the active build. A member of which nothing is known counts for the
 /// one that is active.
-fn should_take_over(cx: &Context, takeover: &Takeover, own: Build, now: Monotonic) -> bool {
+fn should_take_over(cx: &Context, is_vacant: bool, own: Build, now: Monotonic) -> bool {
     let active = cx.active_build();
     if active == Some(own) || !cx.root.is_member() {
         return false;
@@ -393,7 +395,7 @@ fn should_take_over(cx: &Context, takeover: &Takeover, own: Build, now: Monotoni
         Some(active) => count(own) > count(active),
         None => count(own) >= majority(members.len()) && cx.registry.has_program(),
     };
-    let fills_vacancy = takeover.is_due(cx) && (active.is_some() || cx.registry.has_program());
+    let fills_vacancy = is_vacant && (active.is_some() || cx.registry.has_program());
     (outnumbers || fills_vacancy) && cx.can_serve(own, now) && may_declare_tables(cx, cx.id())
 }
 

@@ -57,11 +57,15 @@ impl Takeover {
         cx.tell(members, DeployMessage::Vacancy(vacancy), now, effects);
     }
 
+    /// Whether this node is without the active build, for however short a time.
+    pub(super) fn is_pending(&self, cx: &Context) -> bool {
+        self.vacant_since.is_some_and(|(switches, _)| switches == cx.switches())
+    }
+
     /// Whether a majority, and this node too, has gone without the active build for long enough.
     pub(super) fn is_due(&self, cx: &Context) -> bool {
         let lasting = self.reports.values().filter(|(vacancy, _)| vacancy.has_lasted);
-        self.vacant_since.is_some_and(|(switches, _)| switches == cx.switches())
-            && lasting.count() >= majority(cx.root.membership().members.len())
+        self.is_pending(cx) && lasting.count() >= majority(cx.root.membership().members.len())
     }
 
     /// How many builds should try before `own`: those with more live members, and then those that

@@ -21,7 +21,7 @@ use crate::boards::{check_boards, with_boards};
 use crate::history::{self, check_histories};
 use crate::majority::draw_for_deploys;
 use crate::partitions::{PRICES, build, check_books};
-use crate::{chosen_seeds, plain_swarm, show_chosen_logs, some_of};
+use crate::{chosen_seeds, plain_swarm, show_chosen_logs, some_of, totals};
 
 /// What a seed adds to its world and its faults.
 #[derive(Clone, Debug)]
@@ -31,6 +31,7 @@ struct Draw {
     deploys: bool,
     has_actions: bool,
     has_history: bool,
+    has_totals: bool,
     is_damaged: bool,
     has_sickness: bool,
     features: FeaturesConfig,
@@ -72,10 +73,20 @@ impl Draw {
             deploys,
             has_actions: Seed(seed).stream("actions").chance(0.5),
             has_history: false,
+            has_totals: false,
             is_damaged,
             has_sickness,
             features,
             kit,
+        }
+    }
+
+    /// The same with further tables. Tests that pin a seed's trace go without them.
+    fn with_all_tables(seed: u64) -> Self {
+        Self {
+            has_history: Seed(seed).stream("history").chance(0.6),
+            has_totals: Seed(seed).stream("totals").chance(0.6),
+            ..Self::of(seed)
         }
     }
 
@@ -146,10 +157,16 @@ impl Draw {
         if self.has_history {
             kit = history::first::with_history(kit).at_end("the histories agree", |state, _| check_histories(state));
         }
+        if self.has_totals {
+            kit = totals::first::with_totals(kit);
+        }
         if self.deploys {
             let mut next = extended(with_boards(build::<true>()));
             if self.has_history {
                 next = history::second::with_history(next);
+            }
+            if self.has_totals {
+                next = totals::second::with_totals(next);
             }
             kit = kit.deploying(if self.features.late_rules && self.has_groups {
                 crate::late_rules::with_reviews(next)
@@ -216,7 +233,7 @@ fn sweep(draws: impl IntoIterator<Item = Draw>) -> BTreeMap<String, u64> {
 #[test]
 fn all_features_hold_together() {
     for (_, seeds) in chosen_seeds("everything:1..5") {
-        sweep(seeds.map(Draw::of));
+        sweep(seeds.map(Draw::with_all_tables));
     }
 }
 
@@ -259,7 +276,7 @@ fn a_restore_changes_no_idempotency_key() {
 #[ignore = "a sweep of the long tier"]
 fn all_features_hold_together_in_many_seeds() {
     let seeds = some_of(1..301);
-    let counts = sweep(seeds.clone().map(Draw::of));
+    let counts = sweep(seeds.clone().map(Draw::with_all_tables));
     for kind in [
         "switch",
         "live-result",
@@ -304,10 +321,11 @@ fn the_level_rises_beside_all_features() {
 }
 
 #[test]
-fn histories_hold_beside_all_features() {
+fn histories_and_totals_hold_beside_all_features() {
     let seeds = chosen_seeds("everything:1..3").into_iter().flat_map(|(_, seeds)| seeds);
     sweep(seeds.map(|seed| Draw {
         has_history: true,
+        has_totals: true,
         ..Draw::of(seed)
     }));
 }

@@ -1,5 +1,6 @@
 //! Totals and a reference are built and migrated while clients write and delete, under the faults
-//! of the swarm. The kit compares them with the rows by itself.
+//! of the swarm. The kit compares them with the rows by itself. The swarm of `everything.rs` adds
+//! deploys, rollbacks, restores and rebuilds.
 
 use plimsoll::prelude::*;
 use plimsoll::table::catalog::TABLES;
@@ -91,6 +92,48 @@ fn dues(kit: Kit, padding_bytes: usize) -> Kit {
         owe(random.below(FIRST_ROWS + 4), owner, random.below(16) as i64 - 4)
     })
 }
+
+/// A release whose fees refer to their owners, and have these totals.
+macro_rules! release {
+    ($name:ident, $($totals:tt)*) => {
+        pub(crate) mod $name {
+            use super::*;
+
+            #[derive(Serialize, Deserialize, Row)]
+            #[row(table = "fees", key = id, $($totals)*)]
+            struct Fee {
+                id: u64,
+                #[row(references = Owner)]
+                owner: u32,
+                cents: i64,
+            }
+
+            #[thunk(name = "fees.change")]
+            fn change(tx: &mut Evaluation<'_>, id: u64, owner: u32, cents: i64) -> Result<(), Abort> {
+                match cents {
+                    0 => Fee::TABLE.delete(tx, id),
+                    1 => Fee::TABLE.delete_later(tx, Fee::TABLE.range(id..id + 3)),
+                    2 => Owner::TABLE.delete(tx, owner),
+                    3 => Fee { id, owner, cents }.save(tx),
+                    _ => {
+                        Owner { id: owner }.save(tx)?;
+                        Fee { id, owner, cents }.save(tx)
+                    }
+                }
+            }
+
+            pub(crate) fn with_totals(kit: Kit) -> Kit {
+                kit.registered(Owner::TABLE).registered(Fee::TABLE).weighted(6, |random| {
+                    let owner = random.below(OWNERS.into()) as u32;
+                    change(random.below(10), owner, random.below(12) as i64 - 4)
+                })
+            }
+        }
+    };
+}
+
+release!(first, total(cents, by = owner), total(cents));
+release!(second, total(cents, by = owner, ranked), total);
 
 #[test]
 fn totals_and_references_hold_under_faults() {

@@ -234,6 +234,8 @@ impl Model {
 struct Stored {
     map: Option<GroupMap>,
     groups: Vec<DiskState>,
+    /// The oldest snapshot of the root group, which is not among `groups` if there is a map.
+    oldest_of_root: Hlc,
 }
 
 fn state_in(folder: &Path) -> DiskState {
@@ -246,13 +248,18 @@ impl Stored {
         let folder = folder.join("replica-1");
         let root = state_in(&folder);
         let map = root.executor().group_map();
+        let oldest_of_root = root.executor().versions().oldest();
         let groups = match &map {
             Some(map) => {
                 Vec::from_iter((1..=map.all().len()).map(|group| state_in(&folder.join(format!("group-{group}")))))
             }
             None => vec![root],
         };
-        Self { map, groups }
+        Self {
+            map,
+            groups,
+            oldest_of_root,
+        }
     }
 
     fn versions(&self) -> impl Iterator<Item = &DiskVersions> {
@@ -294,9 +301,11 @@ const QUEUE: &[u8] = b"\xff\xffexpires";
 /// Compares the files of two databases, which unlike reads does not depend on how long a test takes.
 fn compare(old: &Path, new: &Path, at: Hlc, ids: &[TransactionId]) {
     let (old, new) = (Stored::open(old), Stored::open(new));
-    let retained = old.versions().map(History::oldest);
+    let retained = old.versions().map(History::oldest).chain([old.oldest_of_root]);
     let oldest = retained.fold(at.minus(VERSION_RETENTION), Hlc::max);
-    assert!(new.versions().all(|versions| versions.oldest() == oldest));
+    for versions in new.versions() {
+        assert_eq!(versions.oldest(), oldest, "the rebuild has ended at {at}");
+    }
     // The rebuild may have replayed a job that came after a last flush.
     let flushed = old.versions().map(History::evaluated).min().unwrap();
     let [before, after] = [&old, &new].map(|stored| {

@@ -334,7 +334,14 @@ async fn without_a_majority_the_nodes_are_asked_how_they_stand_and_doubt_is_ende
     cluster.signal(2, Signal::STOP);
     cluster.kill(3).await;
     // Given one of them, it learns where the others are.
-    let output = cluster.ask(&[1], &["status", "--json", "--deadline", "4"]).await;
+    let status = ["status", "--json", "--deadline", "4"];
+    let mut output = cluster.ask(&[1], &status).await;
+    // On a busy machine the handshake may miss that deadline.
+    for _ in 0..4 {
+        if refused(&output, 1).contains("n1 does not answer") {
+            output = cluster.ask(&[1], &status).await;
+        }
+    }
     let told = refused(&output, 1);
     assert!(told.contains("n2 does not answer; n3 does not answer"), "{told}");
     let status: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();

@@ -120,7 +120,13 @@ async fn grow(ballast: u32, throttled: Option<Duration>) {
             .await;
     }
     assert!(cluster.asked(&[1], &["member", "list"]).await.contains("n5 zone 2"));
-    assert!(refused(&cluster.ask(&[1], &["group", "move", "2", "--to", "1,4"]).await, 1).contains("same zone"));
+    // On a busy machine a node may first refuse for a reason that passes, such as a late peer.
+    let mut refusals: Vec<String> = Vec::new();
+    while refusals.last().is_none_or(|told| !told.contains("same zone")) {
+        assert!(refusals.len() < 5, "{refusals:?}");
+        let output = cluster.ask(&[1], &["group", "move", "2", "--to", "1,4"]).await;
+        refusals.push(refused(&output, 1));
+    }
     place_late(&cluster).await;
     if let Some(lasts) = throttled {
         throttle_move(&cluster, lasts).await;

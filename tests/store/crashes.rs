@@ -5,8 +5,10 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use plimsoll::id::{NodeId, TransactionId};
-use plimsoll::key::{Key, Value};
+use plimsoll::key::{Key, KeyRange, Value};
+use plimsoll::thunk::Direction;
 use plimsoll::time::{Hlc, Timestamp};
+use plimsoll_core::key::WriteSet;
 use plimsoll_core::transaction::{Content, Ended, Outcome};
 use plimsoll_store::disk::{Crash, Disk, Fault, SimulatedDisk};
 use plimsoll_store::versions::{DiskVersions, Settled, Standing};
@@ -98,6 +100,9 @@ impl Life {
                 .then(|| Value::new(vec![self.place as u8; 300]));
             versions.put(key.clone(), at(self.place), value.clone());
             self.model.put(key, at(self.place), value);
+            if self.random.random_ratio(1, 30) {
+                self.write_many(versions);
+            }
             settled.push(Settled {
                 id: TransactionId::from_parts(at(self.place).hlc.unix_millis(), [1; 10]),
                 ended: Ended {
@@ -117,6 +122,23 @@ impl Life {
         self.outcomes
             .extend(settled.iter().map(|settled| (settled.id, settled.clone())));
         settled
+    }
+
+    /// A large write set beside the last write, whose tables the versions adopt as sorted stretches.
+    /// Some overlap earlier ones, and some of those have been scanned.
+    fn write_many(&mut self, versions: &mut DiskVersions) {
+        let first = self.random.random_range(0..500_u32);
+        let row = |table: &str, number: u32| Key::new(format!("{table}\0{number:04}"));
+        let keys = (first..first + 60).flat_map(|number| [row("rows", number), row("entries", number * 77 % 1_000)]);
+        let mut value = || self.random.random_bool(0.9).then(|| Value::new([self.place as u8; 30]));
+        let writes = WriteSet::from_iter(keys.map(|key| (key, value())));
+        versions.put_all(at(self.place), writes.clone());
+        self.model.put_all(at(self.place), writes);
+        if self.random.random_bool(0.3) {
+            let range = KeyRange::from(row("entries", first));
+            let found = versions.scan(&range, at(self.place), 100, Direction::Forward);
+            assert_eq!(found, self.model.scan(&range, at(self.place), 100, Direction::Forward));
+        }
     }
 
     fn standing(&self) -> Standing {

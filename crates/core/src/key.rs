@@ -8,9 +8,14 @@ mod bytes;
 pub mod history;
 mod range;
 mod readable;
+mod sorting;
 mod string;
+mod write_set;
 
 pub use range::{EnumRange, KeyEnum, KeyRange};
+pub use sorting::ascending;
+pub use write_set::WriteSet;
+pub use readable::push_hex;
 
 use std::fmt;
 

@@ -40,7 +40,7 @@ use std::ops::ControlFlow;
 
 use plimsoll_core::id::TransactionId;
 use plimsoll_core::key::Direction;
-use plimsoll_core::key::{Key, KeyRange, Value};
+use plimsoll_core::key::{Key, KeyRange, Value, WriteSet};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Ended, Versioned};
 
@@ -149,6 +149,13 @@ pub trait Versions: History {
     ///
     /// Panics if the key has a version at or above `at`.
     fn put(&mut self, key: Key, at: Timestamp, value: Option<Value>);
+
+    /// [Puts](Versions::put) all writes of a transaction.
+    fn put_all(&mut self, at: Timestamp, writes: WriteSet) {
+        for (key, value) in writes {
+            self.put(key, at, value);
+        }
+    }
 
     /// Deletes at `at` every key of `range` that has a value. No version may lie at or above `at`.
     fn delete_range(&mut self, range: &KeyRange, at: Timestamp) {

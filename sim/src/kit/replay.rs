@@ -208,7 +208,7 @@ impl Replay<'_> {
             }
             Some(_) if self.seen.skipped.contains(&at) => Effects {
                 outcome: Outcome::Aborted(Abort::Skipped),
-                writes: BTreeMap::new(),
+                writes: [].into(),
                 cost: 0,
             },
             Some(Sent::Call(call)) => {
@@ -243,7 +243,7 @@ impl Replay<'_> {
                 }
             }
         };
-        let writes = with_deleted_ranges(writes, replayed);
+        let writes = with_deleted_ranges(writes.into(), replayed);
         let active = writes.get(&Active::key()).and_then(|value| Active::of(value.as_ref()?));
         result.switches.extend(active.map(|active| (at.hlc, active.build)));
         if let Some(Sent::Call(call)) = self.seen.submitted.get(&id)

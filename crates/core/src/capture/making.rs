@@ -108,7 +108,7 @@ impl Capture {
             inputs,
             read,
             outcome: original.outcome.clone(),
-            writes: effects.writes,
+            writes: effects.writes.into(),
         };
         if encoded_len(&capture) > CAPTURE_BYTES_MAX {
             return Err(too_large());

@@ -123,15 +123,16 @@ impl Capture {
             return Err(Unfinished::Missed(read));
         }
 
-        let types = RowTypes::of(&self.inputs, self.writes.iter().chain(&effects.writes));
+        let writes = BTreeMap::from(effects.writes);
+        let types = RowTypes::of(&self.inputs, self.writes.iter().chain(&writes));
         let output_by_name = match &effects.outcome {
             Outcome::Committed(output) => registry.output_by_name(self.thunk(), output),
             Outcome::Aborted(_) => None,
         };
         let mut replay = Replay {
-            shown: ShownRun::of(self, &types, &effects.outcome, output_by_name.as_ref(), &effects.writes),
+            shown: ShownRun::of(self, &types, &effects.outcome, output_by_name.as_ref(), &writes),
             outcome: effects.outcome,
-            writes: effects.writes,
+            writes,
             differences: Vec::new(),
         };
         let mut differences = self.differences_of_outcome(&registry, &types, &replay);

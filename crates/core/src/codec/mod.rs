@@ -12,11 +12,14 @@
 mod envelope;
 mod error;
 pub mod fields;
+mod located;
 pub mod notation;
 pub mod value;
 
 pub use envelope::{HEADER_BYTES, Header, Kind, decode, encode, encode_in_version};
 pub use error::{DecodeError, EncodeError};
+pub use located::{Located, locate_entries};
+pub(crate) use value::added::{field_names, only_adds_nones};
 #[cfg(test)]
 pub(crate) use value::annex::expiring;
 pub use value::annex::{Annexed, expiry_of, has_expired, without_annex};
@@ -47,12 +50,10 @@ pub use value::{call, decode_strictly, decode_value, encode_trusted, encode_valu
 
 pub use crate::encoding::{Decode, Encode};
 
-use std::collections::BTreeMap;
-
 use bincode::enc::Encoder;
 use bincode::enc::write::{SizeWriter, Writer};
 
-use crate::key::{Key, Value};
+use crate::key::{Value, WriteSet};
 use crate::limits;
 
 /// The two smaller bounds on claims, each with the largest encoding that it serves.
@@ -123,13 +124,13 @@ pub fn encode_plain<T: Encode + ?Sized>(value: &T, out: &mut Vec<u8>) {
 }
 
 /// Appends the [plain encoding](encode_plain) of each write, without their number.
-pub fn encode_writes(writes: &BTreeMap<Key, Option<Value>>, out: &mut Vec<u8>) {
-    struct Writes<'a>(&'a BTreeMap<Key, Option<Value>>);
+pub fn encode_writes(writes: &WriteSet, out: &mut Vec<u8>) {
+    struct Writes<'a>(&'a WriteSet);
 
     impl Encode for Writes<'_> {
         #[inline]
         fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), bincode::error::EncodeError> {
-            for (key, value) in self.0 {
+            for (key, value) in self.0.iter() {
                 key.encode(encoder)?;
                 encoder.writer().write(&[u8::from(value.is_some())])?;
                 value.iter().try_for_each(|value| value.encode(encoder))?;

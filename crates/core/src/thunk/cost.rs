@@ -4,10 +4,10 @@
 //! delays all others on every replica. The cost is the number of bytes that are touched, not a
 //! time, so it is the same on every replica. Tests: `tests/thunks/cost.rs`.
 
-use std::collections::BTreeMap;
-
+use super::scanned::Scanned;
 use super::view::{Portion, View};
-use crate::key::{Direction, Key, KeyRange, Value};
+use crate::codec::takes_shortcuts;
+use crate::key::{Direction, Key, KeyRange, Value, WriteSet};
 use crate::limits::{ACCESS_COST, ENTRY_COST, EVALUATION_COST_MAX};
 use crate::transaction::{Abort, Outcome, Versioned};
 
@@ -24,7 +24,7 @@ pub struct Effects {
     /// The transaction's outcome.
     pub outcome: Outcome,
     /// What the transaction wrote; `None` deletes the key. Empty if it aborted.
-    pub writes: BTreeMap<Key, Option<Value>>,
+    pub writes: WriteSet,
     /// The bytes that the transaction touched, as [`EVALUATION_COST_MAX`] counts them.
     pub cost: u64,
 }
@@ -52,7 +52,7 @@ impl Effects {
     pub fn aborted(abort: Abort, cost: u64) -> Self {
         Self {
             outcome: Outcome::Aborted(abort.within_bounds()),
-            writes: BTreeMap::new(),
+            writes: WriteSet::new(),
             cost,
         }
     }
@@ -63,6 +63,9 @@ pub(super) struct Metered<'a> {
     pub(super) view: &'a dyn View,
     cost: u64,
     pub(super) limit: u64,
+    /// Whether the results of scans are kept, to answer later reads of their keys.
+    pub(super) keeps_scans: bool,
+    scanned: Scanned,
 }
 
 impl<'a> Metered<'a> {
@@ -72,6 +75,8 @@ impl<'a> Metered<'a> {
             view,
             cost,
             limit: EVALUATION_COST_MAX,
+            keeps_scans: false,
+            scanned: Scanned::default(),
         }
     }
 
@@ -101,11 +106,20 @@ impl<'a> Metered<'a> {
     pub(super) fn get(&mut self, key: &Key) -> Result<Option<Versioned>, Abort> {
         // This is counted before the read, so that nothing more is read once the bound is reached.
         self.charge(ACCESS_COST)?;
-        let found = self.view.get(key);
+        let found = self.peek(key);
         self.check_wanted()?;
         let bytes = found.as_ref().map_or(0, |found| found.value.as_bytes().len());
         self.charge(bytes)?;
         Ok(found)
+    }
+
+    /// The same at no cost.
+    #[inline]
+    pub(super) fn peek(&self, key: &Key) -> Option<Versioned> {
+        match self.scanned.get(key) {
+            Some(found) => Some(found.clone()),
+            None => self.view.get(key),
+        }
     }
 
     /// Pays for a [`get`](Metered::get) that would find this again.
@@ -131,19 +145,58 @@ impl<'a> Metered<'a> {
             let portion = Portion { entries, ..PAGE };
             let mut page = self.view.scan(&rest, portion, direction);
             self.check_wanted()?;
-            for (key, versioned) in &page {
-                self.charge(ENTRY_COST + key.as_bytes().len() + versioned.value.as_bytes().len())?;
+            let mut bytes = 0;
+            for entry in &page {
+                let entry_bytes = Portion::bytes_of(entry);
+                self.charge(ENTRY_COST + entry_bytes)?;
+                bytes += entry_bytes;
             }
-            let is_last = !portion.is_filled_by(&page);
+            let is_last = page.len() < portion.entries && bytes < portion.bytes;
             if let Some((last, _)) = page.last().filter(|_| !is_last) {
                 rest = rest.beyond(last, direction);
             }
-            found.append(&mut page);
+            if found.is_empty() {
+                found = page;
+            } else {
+                found.append(&mut page);
+            }
             if is_last {
                 break;
             }
         }
         Ok(found)
+    }
+
+    /// The same without the timestamps.
+    pub(super) fn scan_values(
+        &mut self,
+        range: &KeyRange,
+        limit: usize,
+        direction: Direction,
+    ) -> Result<Vec<(Key, Value)>, Abort> {
+        let found = self.scan(range, limit, direction)?;
+        if !self.may_keep_scan() {
+            return Ok(found.into_iter().map(|(key, found)| (key, found.value)).collect());
+        }
+        let values = Vec::from_iter(found.iter().map(|(key, found)| (key.clone(), found.value.clone())));
+        self.scanned.keep(found, direction);
+        Ok(values)
+    }
+
+    /// The first portion of a range, for the cost of its bytes.
+    pub(super) fn portion(&mut self, range: &KeyRange, portion: Portion) -> Result<Vec<(Key, Versioned)>, Abort> {
+        let found = self.view.scan(range, portion, Direction::Forward);
+        self.charge(ACCESS_COST + found.iter().map(Portion::bytes_of).sum::<usize>())?;
+        if self.may_keep_scan() && !self.view.is_abandoned() {
+            self.scanned.keep(found.clone(), Direction::Forward);
+        }
+        Ok(found)
+    }
+
+    /// With groups, a read of one key can differ from a scan: it needs other claims, and fetches
+    /// further rows ahead. So there every read goes to the view.
+    fn may_keep_scan(&self) -> bool {
+        self.keeps_scans && takes_shortcuts() && !self.view.has_groups()
     }
 
     fn check_wanted(&self) -> Result<(), Abort> {

@@ -29,7 +29,7 @@ use super::writes::Writes;
 use super::{Operator, OperatorError, Thunk};
 use crate::codec::{self, DecodeError, EncodeError};
 use crate::id::{GroupId, TransactionId};
-use crate::key::{Direction, INDEXES_PREFIX, Key, KeyRange, Value};
+use crate::key::{Direction, INDEXES_PREFIX, Key, KeyRange, Value, WriteSet};
 use crate::limits::{ACCESS_COST, CALLS_NESTED_MAX, ENTRY_COST, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::record::{Rules, Seed};
 use crate::table::recent::Recent;
@@ -101,7 +101,9 @@ pub struct Evaluation<'a> {
 impl<'a> Evaluation<'a> {
     /// The context of an invocation, over the snapshot just below its timestamp.
     #[inline]
-    pub(super) fn of(invocation: &Invocation<'a>, access: Access<'a>, view: Metered<'a>) -> Self {
+    pub(super) fn of(invocation: &Invocation<'a>, access: Access<'a>, mut view: Metered<'a>) -> Self {
+        // A query writes nothing, so it hardly reads again what it has scanned.
+        view.keeps_scans = !matches!(access, Access::Reading);
         Self {
             view,
             access,
@@ -159,9 +161,7 @@ impl<'a> Evaluation<'a> {
 
     /// Stored entries, for a transaction that may read everything and has not written in `range`.
     pub(crate) fn portion(&mut self, range: &KeyRange, portion: Portion) -> Result<Vec<(Key, Versioned)>, Abort> {
-        let found = self.view.view.scan(range, portion, Direction::Forward);
-        self.charge(ACCESS_COST + found.iter().map(Portion::bytes_of).sum::<usize>())?;
-        Ok(found)
+        self.view.portion(range, portion).map_err(|abort| self.fail(abort))
     }
 
     /// The transaction's id, as its caller knows it.
@@ -521,7 +521,7 @@ impl<'a> Evaluation<'a> {
             Some(written) => written.clone().filter(|value| !self.hides(key, value)),
             None => match self.last_read.iter().flatten().find(|(read, _)| read == key) {
                 Some((_, found)) => found.clone(),
-                None => self.view.view.get(key).map(|found| found.value),
+                None => self.view.peek(key).map(|found| found.value),
             },
         }
     }
@@ -552,7 +552,10 @@ impl<'a> Evaluation<'a> {
     pub(crate) fn with_expired<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
         let live = self.view.view;
         (self.view.view, self.last_read) = (live.with_expired().unwrap_or(live), [None, None]);
+        // Expired values that a scan finds here must not answer later reads.
+        let keeps_scans = std::mem::replace(&mut self.view.keeps_scans, false);
         let result = work(self);
+        self.view.keeps_scans = keeps_scans;
         (self.view.view, self.last_read) = (live, [None, None]);
         result
     }
@@ -590,11 +593,11 @@ impl<'a> Evaluation<'a> {
     ///
     /// A fault aborts the transaction, whatever the thunk returned.
     pub fn finish(mut self) -> Result<BTreeMap<Key, Option<Value>>, Abort> {
-        self.take_writes()
+        self.take_writes().map(BTreeMap::from)
     }
 
     /// The same without moving the evaluation, which is large.
-    pub(super) fn take_writes(&mut self) -> Result<BTreeMap<Key, Option<Value>>, Abort> {
+    pub(super) fn take_writes(&mut self) -> Result<WriteSet, Abort> {
         match self.fault.take() {
             Some(fault) => Err(fault),
             None => Ok(self.writes.take_entries()),

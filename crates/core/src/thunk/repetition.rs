@@ -61,6 +61,9 @@ pub(super) fn agreed(thunk: &ThunkId, first: Effects, again: impl FnOnce() -> Ef
 /// Describes what differs, for a message. It names a key where it can, because a key tells more
 /// than an encoded output.
 fn difference(first: &Effects, second: &Effects) -> Option<String> {
+    if first.outcome == second.outcome && first.writes == second.writes {
+        return None;
+    }
     let (writes, writes_again) = (&first.writes, &second.writes);
     match (&first.outcome, &second.outcome) {
         (Outcome::Committed(_), Outcome::Aborted(abort)) => Some(format!("it committed, and then aborted: {abort}")),

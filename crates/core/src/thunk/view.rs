@@ -1,9 +1,7 @@
 //! The snapshots that thunks read.
 
-use std::collections::BTreeMap;
-
 use crate::id::GroupId;
-use crate::key::{Direction, Key, KeyRange, Value};
+use crate::key::{Direction, Key, KeyRange, Value, WriteSet};
 use crate::time::Hlc;
 use crate::transaction::{Outcome, Versioned};
 
@@ -49,7 +47,7 @@ pub trait View {
 
     /// Has the last word on the effects of a record. If the view is still abandoned then, they do
     /// not count.
-    fn conclude(&self, _outcome: &mut Outcome, _writes: &mut BTreeMap<Key, Option<Value>>) {}
+    fn conclude(&self, _outcome: &mut Outcome, _writes: &mut WriteSet) {}
 
     /// Whether a transaction that is open in `group` may touch `key`.
     fn is_in(&self, _group: GroupId, _key: &Key) -> bool {

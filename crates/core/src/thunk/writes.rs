@@ -3,16 +3,13 @@
 //! What a scan costs decides whether a transaction is too costly, so each way of scanning here is
 //! part of the record format: see [`Rules`].
 
-mod sorting;
+mod entries;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Bound;
 
-use ahash::RandomState;
-use indexmap::IndexMap;
-
+use self::entries::Entries;
 use super::cost::Metered;
-use crate::key::{Direction, Key, KeyRange, Value};
+use crate::key::{Direction, Key, KeyRange, Value, WriteSet};
 use crate::limits::ENTRY_COST;
 use crate::record::Rules;
 use crate::transaction::Abort;
@@ -20,17 +17,10 @@ use crate::transaction::Abort;
 /// How many gaps are remembered. Every write looks at all of them.
 const GAPS_MAX: usize = 64;
 
-/// From so many writes on, finding keys by their hash and sorting them once costs less than a tree.
-const HASHED_FROM: usize = 32;
-
 /// What a transaction has written so far; `None` deletes the key.
 #[derive(Default)]
 pub(super) struct Writes {
-    entries: BTreeMap<Key, Option<Value>>,
-    /// Has all writes in place of `entries`, while they are many and no scan has needed their
-    /// order.
-    hashed: Option<IndexMap<Key, Option<Value>, RandomState>>,
-    needs_order: bool,
+    entries: Entries,
     /// Ranges in which scans have found nothing but the transaction's own deletions. Later scans
     /// skip them, so that taking n entries from the head of a queue costs n and not n².
     gaps: VecDeque<KeyRange>,
@@ -39,10 +29,7 @@ pub(super) struct Writes {
 impl Writes {
     #[inline]
     pub(super) fn get(&self, key: &Key) -> Option<&Option<Value>> {
-        match &self.hashed {
-            Some(hashed) => hashed.get(key),
-            None => self.entries.get(key),
-        }
+        self.entries.get(key)
     }
 
     /// Notes a write, and returns the one that it replaces.
@@ -56,46 +43,30 @@ impl Writes {
             self.add_gap(gap.beyond(&key, Direction::Backward));
             self.add_gap(gap.beyond(&key, Direction::Forward));
         }
-        if self.entries.len() >= HASHED_FROM && !self.needs_order {
-            self.hashed = Some(std::mem::take(&mut self.entries).into_iter().collect());
-        }
-        match &mut self.hashed {
-            Some(hashed) => hashed.insert(key, value),
-            None => self.entries.insert(key, value),
-        }
+        self.entries.insert(key, value)
     }
 
     /// Undoes a write. `before` is what [`insert`](Writes::insert) returned for it.
     pub(super) fn undo(&mut self, key: Key, before: Option<Option<Value>>) {
         self.gaps.retain(|gap| !gap.contains(&key));
-        self.keep_in_order();
         match before {
-            Some(write) => self.entries.insert(key, write),
+            Some(write) => drop(self.entries.insert(key, write)),
             None => self.entries.remove(&key),
-        };
+        }
     }
 
-    pub(super) fn take_entries(&mut self) -> BTreeMap<Key, Option<Value>> {
-        self.keep_in_order();
-        std::mem::take(&mut self.entries)
+    #[inline]
+    pub(super) fn take_entries(&mut self) -> WriteSet {
+        self.entries.take()
     }
 
     /// The written keys of `range`, and whether each has a value.
     pub(super) fn keys_within(&mut self, range: &KeyRange) -> BTreeMap<Key, bool> {
-        if range.is_empty() {
+        if range.is_empty() || !self.entries.prepare_scan(range) {
             return BTreeMap::new();
         }
-        self.keep_in_order();
-        let written = self.within(range);
+        let written = self.entries.within(range);
         written.map(|(key, value)| (key.clone(), value.is_some())).collect()
-    }
-
-    #[inline]
-    fn keep_in_order(&mut self) {
-        if let Some(hashed) = self.hashed.take() {
-            self.entries = sorting::into_tree(Vec::from_iter(hashed));
-            self.needs_order = true;
-        }
     }
 
     /// The first `limit` entries of `range` in this direction. It fails if that costs too much.
@@ -105,10 +76,9 @@ impl Writes {
         rules: Rules,
         (range, limit, direction): (&KeyRange, usize, Direction),
     ) -> Result<Vec<(Key, Value)>, Abort> {
-        self.keep_in_order();
         if range.is_empty() {
             Ok(Vec::new())
-        } else if self.within(range).next().is_none() {
+        } else if !self.entries.prepare_scan(range) {
             stored(view, range, limit, direction)
         } else if rules == Rules::Bare {
             self.scan_all_writes(view, range, limit, direction)
@@ -125,7 +95,7 @@ impl Writes {
         limit: usize,
         direction: Direction,
     ) -> Result<Vec<(Key, Value)>, Abort> {
-        let own: Vec<_> = self.within(range).collect();
+        let own: Vec<_> = self.entries.within(range).collect();
         view.charge(ENTRY_COST * own.len())?;
         // Each own write can hide at most one stored entry.
         let stored = stored(view, range, limit.saturating_add(own.len()), direction)?;
@@ -162,8 +132,8 @@ impl Writes {
                 is_last_page = page.len() < wanted;
             }
             let own = match direction {
-                Direction::Forward => self.within(&rest).next(),
-                Direction::Backward => self.within(&rest).next_back(),
+                Direction::Forward => self.entries.within(&rest).next(),
+                Direction::Backward => self.entries.within(&rest).next_back(),
             };
             let is_first =
                 |own: &Key, stored: &Key| own == stored || (own < stored) == (direction == Direction::Forward);
@@ -213,12 +183,6 @@ impl Writes {
         }
         self.gaps.push_back(gap);
     }
-
-    /// The writes in a range, which must not be empty.
-    fn within(&self, range: &KeyRange) -> impl DoubleEndedIterator<Item = (&Key, &Option<Value>)> {
-        let end = range.end().map_or(Bound::Unbounded, Bound::Excluded);
-        self.entries.range((Bound::Included(range.start()), end))
-    }
 }
 
 fn stored(
@@ -227,8 +191,7 @@ fn stored(
     limit: usize,
     direction: Direction,
 ) -> Result<Vec<(Key, Value)>, Abort> {
-    let entries = view.scan(&range.of_users(), limit, direction)?;
-    Ok(entries.into_iter().map(|(key, found)| (key, found.value)).collect())
+    view.scan_values(&range.of_users(), limit, direction)
 }
 
 /// What is left of `range` behind `gap`, or `None` if a scan of it does not begin in the gap.

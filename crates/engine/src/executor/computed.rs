@@ -1,11 +1,9 @@
 //! The result of one record, between its evaluation and the step that applies it.
 
-use std::collections::BTreeMap;
-
 use super::feeds::Written;
 use plimsoll_core::codec::encoded_len;
 use plimsoll_core::id::TransactionId;
-use plimsoll_core::key::{Key, Value};
+use plimsoll_core::key::{Key, Value, WriteSet};
 use plimsoll_core::thunk::Effects;
 use plimsoll_core::time::Timestamp;
 use plimsoll_core::transaction::{Abort, Content, Outcome, Settlement, Transaction};
@@ -14,7 +12,7 @@ use plimsoll_core::transaction::{Abort, Content, Outcome, Settlement, Transactio
 #[derive(Clone, Debug)]
 pub struct Computed {
     pub(super) settlement: Settlement,
-    pub(super) writes: BTreeMap<Key, Option<Value>>,
+    pub(super) writes: WriteSet,
     /// The content that is kept with the outcome, if this is the first outcome of its id.
     pub(super) first_of: Option<Content>,
     /// The id that must not take effect any more.
@@ -38,7 +36,7 @@ impl Computed {
     }
 
     /// The writes of the record.
-    pub(super) fn writes(&self) -> &BTreeMap<Key, Option<Value>> {
+    pub(super) fn writes(&self) -> &WriteSet {
         &self.writes
     }
 
@@ -71,7 +69,7 @@ impl Computed {
                 effective,
                 outcome,
             },
-            writes: BTreeMap::new(),
+            writes: WriteSet::new(),
             first_of: None,
             cancels: None,
             cost: 0,
@@ -86,11 +84,7 @@ impl Computed {
 
     /// The same result with further writes.
     pub(super) fn writing(mut self, writes: impl IntoIterator<Item = (Key, Option<Value>)>) -> Self {
-        match self.writes.is_empty() {
-            // A tree is built much faster from all its entries than from one after the other.
-            true => self.writes = writes.into_iter().collect(),
-            false => self.writes.extend(writes),
-        }
+        self.writes.extend(writes);
         self
     }
 
@@ -101,7 +95,7 @@ impl Computed {
 
     /// Drops the writes of keys that belong to other groups.
     pub(super) fn retain_writes(&mut self, is_owned: impl Fn(&Key) -> bool) {
-        self.writes.retain(|key, _| is_owned(key));
+        self.writes.retain(is_owned);
     }
 
     /// The result of a resolve with this outcome, which may cancel an id.

@@ -6,10 +6,8 @@
 //! have noted. The wording of panics and decoders is left out, see
 //! [`Abort::without_wording`](plimsoll_core::transaction::Abort::without_wording).
 
-use std::collections::BTreeMap;
-
 use plimsoll_core::codec;
-use plimsoll_core::key::{Key, Value};
+use plimsoll_core::key::WriteSet;
 use plimsoll_core::lattice::Digest;
 use plimsoll_core::limits::DIGEST_INTERVAL;
 use plimsoll_core::time::Hlc;
@@ -58,7 +56,7 @@ impl DigestFold {
     }
 
     /// Folds one evaluated record in.
-    pub(crate) fn fold(&mut self, settlement: &Settlement, writes: &BTreeMap<Key, Option<Value>>) {
+    pub(crate) fn fold(&mut self, settlement: &Settlement, writes: &WriteSet) {
         self.pass(settlement.record.hlc.prev());
         self.buffer.clear();
         let Settlement {
@@ -86,7 +84,7 @@ impl DigestFold {
 }
 
 /// The digest of one record alone.
-pub(super) fn digest_of_record(settlement: &Settlement, writes: &BTreeMap<Key, Option<Value>>) -> u64 {
+pub(super) fn digest_of_record(settlement: &Settlement, writes: &WriteSet) -> u64 {
     let mut fold = DigestFold::resume(Hlc::MAX, 0);
     fold.fold(settlement, writes);
     fold.value()
@@ -96,14 +94,15 @@ pub(super) fn digest_of_record(settlement: &Settlement, writes: &BTreeMap<Key, O
 mod tests {
     use super::*;
     use plimsoll_core::id::{NodeId, TransactionId};
+    use plimsoll_core::key::{Key, Value};
     use plimsoll_core::time::Timestamp;
     use plimsoll_core::transaction::{Abort, ThunkId};
 
     fn digest_of(outcome: Outcome) -> u64 {
-        digest_with(outcome, &BTreeMap::new())
+        digest_with(outcome, &WriteSet::new())
     }
 
-    fn digest_with(outcome: Outcome, writes: &BTreeMap<Key, Option<Value>>) -> u64 {
+    fn digest_with(outcome: Outcome, writes: &WriteSet) -> u64 {
         let record = Timestamp {
             hlc: Hlc::from_unix_millis(1_800_000_000_000),
             node: NodeId::new(1),

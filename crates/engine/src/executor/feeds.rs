@@ -3,14 +3,12 @@
 //! They are derived from the applied writes, so neither raw writes nor expiry nor a build without
 //! the feed can bypass them, and they add nothing to the cost of a transaction.
 
-use std::collections::BTreeMap;
-
 use xxhash_rust::xxh3::xxh3_128;
 
 use plimsoll_core::codec::{expiry_of, is_same_row};
 use plimsoll_core::feed::keys::{Kind, marker};
 use plimsoll_core::feed::{Tracker, TrackerOrder, decoded, encoded};
-use plimsoll_core::key::{Direction, Key, KeyRange, Value};
+use plimsoll_core::key::{Direction, Key, KeyRange, Value, WriteSet};
 use plimsoll_core::limits::{FEED_ABSENCE_MAX, FEED_DELETIONS_MAX};
 use plimsoll_core::table::range_of;
 use plimsoll_core::thunk::Order;
@@ -24,16 +22,14 @@ pub(crate) const HAS_FEEDS: &[u8] = b"\xff\xfffeeds";
 #[derive(Clone, Copy)]
 pub(super) struct Written<'a> {
     pub(super) at: Timestamp,
-    pub(super) writes: &'a BTreeMap<Key, Option<Value>>,
+    pub(super) writes: &'a WriteSet,
     /// Whether it may be an index build, which writes rows without changing them.
     pub(super) is_maintenance: bool,
 }
 
 impl Written<'_> {
     fn within(&self, rows: &KeyRange) -> impl Iterator<Item = (&Key, &Option<Value>)> {
-        self.writes
-            .range(rows.start()..)
-            .take_while(|(key, _)| rows.contains(key))
+        self.writes.within(rows)
     }
 
     fn changed(&self, rows: &KeyRange, versions: &impl Versions) -> impl Iterator<Item = &Key> {

@@ -16,7 +16,7 @@ use super::recent::Recent;
 use super::resolve::Status;
 use plimsoll_core::id::TransactionId;
 use plimsoll_core::key::Direction;
-use plimsoll_core::key::{Key, KeyRange, Value};
+use plimsoll_core::key::{Key, KeyRange, Value, WriteSet};
 use plimsoll_core::query::{Query, Scan};
 use plimsoll_core::thunk::build::Active;
 use plimsoll_core::thunk::{Effects, Registry, Resolve, Restoring, UnknownThunk, View};
@@ -101,7 +101,7 @@ impl From<(Effects, Footprint)> for DryRun {
         let Effects { outcome, writes, cost } = effects;
         Self {
             outcome,
-            writes,
+            writes: writes.into(),
             cost,
             found,
         }
@@ -335,7 +335,7 @@ impl<V: Versions> SerialExecutor<V> {
             true => {
                 let effects = Effects {
                     outcome: self.ledger().resolve(transaction, at).0,
-                    writes: BTreeMap::new(),
+                    writes: WriteSet::new(),
                     cost: 0,
                 };
                 Ok((effects, Footprint::new()))

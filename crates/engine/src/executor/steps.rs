@@ -7,7 +7,6 @@
 //! above the evaluated bound, and the code that answers it ignores them. Tests:
 //! `tests/executor.rs`.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ use super::outcomes::Outcomes;
 use super::serial::SerialExecutor;
 use plimsoll_core::handoff::{Batch, Evaluated};
 use plimsoll_core::id::TransactionId;
-use plimsoll_core::key::{Direction, Key, KeyRange, Value, history};
+use plimsoll_core::key::{Direction, Key, KeyRange, Value, WriteSet, history};
 use plimsoll_core::limits::VERSION_RETENTION;
 use plimsoll_core::record::legacy;
 use plimsoll_core::thunk::build::Active;
@@ -231,7 +230,7 @@ impl<V: Versions> SerialExecutor<V> {
             self.cancel(target, at, settlement.id);
         }
         self.digest.fold(&settlement, &writes);
-        let has_orders = writes.last_key_value().is_some_and(|(last, _)| last.is_system());
+        let has_orders = writes.keys().next_back().is_some_and(Key::is_system);
         if has_orders || !self.feeds.is_empty() {
             let writes = &writes;
             self.feeds.apply(
@@ -249,15 +248,15 @@ impl<V: Versions> SerialExecutor<V> {
             }
         }
         let (mut changes_schedule, mut may_move_fence) = (false, false);
-        for (key, value) in writes {
-            changes_schedule |= key.as_bytes().starts_with(OWN_PREFIX.as_bytes()) && history::row_in(&key).is_none();
-            may_move_fence |= restore::may_move_fence(&key);
-            self.recent_mut().note(at, &key, value.as_ref());
-            if let Some(place) = value.as_ref().and_then(|value| expiry::place_of(&key, value, at.hlc)) {
-                self.enqueue(&key, place, at);
+        for (key, value) in writes.iter() {
+            changes_schedule |= key.as_bytes().starts_with(OWN_PREFIX.as_bytes()) && history::row_in(key).is_none();
+            may_move_fence |= restore::may_move_fence(key);
+            self.recent_mut().note(at, key, value.as_ref());
+            if let Some(place) = value.as_ref().and_then(|value| expiry::place_of(key, value, at.hlc)) {
+                self.enqueue(key, place, at);
             }
-            self.versions.put(key, at, value);
         }
+        self.versions.put_all(at, writes);
         self.last = at;
         self.schedule_changes += u64::from(changes_schedule);
         if may_move_fence {
@@ -480,7 +479,7 @@ impl<V: Versions> SerialExecutor<V> {
             effective: at,
             outcome: Outcome::Aborted(Abort::Cancelled { by }),
         };
-        self.digest.fold(&cancelled, &BTreeMap::new());
+        self.digest.fold(&cancelled, &WriteSet::new());
         let ended = Ended {
             effective: at,
             content: Content::UNKNOWN,

@@ -4,12 +4,11 @@
 //! the key by its hash, which misses the processor's caches less often than a search in a tree.
 //! Only the time of a search depends on the hash, and nothing else.
 
-use std::ops::Bound;
-
 use indexmap::map::{Entry, RawEntryApiV1};
 
 use super::arena::{Arena, Borrowed, Stored};
-use super::order::{Chains, Order};
+use super::order::Order;
+use super::stretches::Chains;
 use crate::touch::touch;
 use plimsoll_core::key::{Key, KeyRange, TRANSIENT_PREFIX, Value};
 use plimsoll_core::time::{Hlc, Timestamp};
@@ -119,11 +118,9 @@ impl Layer {
         range: &KeyRange,
         at: Timestamp,
     ) -> impl DoubleEndedIterator<Item = (&[u8], Borrowed<'_>)> + use<'_> {
-        let start = Bound::Included(range.start());
-        let end = range.end().map_or(Bound::Unbounded, Bound::Excluded);
         // A scan of an older snapshot must not make the layer keep an order.
         let is_seen = !range.is_empty() && self.lowest.is_some_and(|lowest| lowest <= at);
-        let chains = is_seen.then(|| self.order.between(&self.chains, (start, end)));
+        let chains = is_seen.then(|| self.order.between(&self.chains, range.start(), range.end()));
         let chains = chains.into_iter().flatten();
         chains.filter_map(move |(key, head)| Some((key.as_bytes(), self.arena.reached(*head, at)?.version())))
     }
@@ -135,8 +132,7 @@ impl Layer {
         start: Option<&Key>,
         oldest: Hlc,
     ) -> impl Iterator<Item = (&'a [u8], impl Iterator<Item = Borrowed<'a>> + use<'a>)> + use<'a> {
-        let start = start.map_or(Bound::Unbounded, Bound::Included);
-        let mut ordered = self.order.between(&self.chains, (start, Bound::Unbounded));
+        let mut ordered = self.order.between(&self.chains, start.unwrap_or(&Key::default()), None);
         let touched = std::iter::from_fn(move || {
             let next: Vec<_> = ordered.by_ref().take(TOUCHED_AT_ONCE).collect();
             self.touch(next.iter());
@@ -149,7 +145,9 @@ impl Layer {
 
     /// Adds a version. It must be above all versions of its key that lie below this layer. Panics
     /// if this layer has a version of the key that is not below the new one.
-    pub(super) fn put(&mut self, key: &Key, at: Timestamp, value: Option<&[u8]>) {
+    ///
+    /// No scan may come before a new key is [ordered](Self::order_from).
+    pub(super) fn add(&mut self, key: &Key, at: Timestamp, value: Option<&[u8]>) {
         self.versions += 1;
         let key_bytes = key.len();
         let bytes = (key_bytes + value.map_or(0, <[u8]>::len)) as u64;
@@ -163,7 +161,6 @@ impl Layer {
             Entry::Vacant(place) => {
                 self.keys_bytes += KEY_BYTES + apart(key_bytes);
                 place.insert(self.arena.push(at, value, None));
-                self.order.add_last(&self.chains);
             }
             Entry::Occupied(mut head) => {
                 let last = self.arena.get(*head.get()).at;
@@ -175,6 +172,18 @@ impl Layer {
                 head.insert(self.arena.push(at, value, Some(*head.get())));
             }
         }
+    }
+
+    /// Orders the keys that were added since the layer had `known_keys`. They must ascend.
+    #[inline]
+    pub(super) fn order_from(&mut self, known_keys: usize) {
+        self.order.add(&self.chains, known_keys);
+    }
+
+    fn put(&mut self, key: &Key, at: Timestamp, value: Option<&[u8]>) {
+        let known_keys = self.keys();
+        self.add(key, at, value);
+        self.order_from(known_keys);
     }
 
     /// Adds the versions of a newer layer.
@@ -219,10 +228,7 @@ impl Layer {
 
     /// About how many bytes the order of the keys takes beside that.
     pub(super) fn order_bytes(&self) -> u64 {
-        match self.order {
-            Order::Made(_) => 0,
-            Order::Kept { .. } => ORDERED_KEY_BYTES * self.keys() as u64,
-        }
+        ORDERED_KEY_BYTES * self.order.kept_keys() as u64
     }
 
     /// The number of versions that were put here.
@@ -230,13 +236,9 @@ impl Layer {
         self.versions
     }
 
-    /// How many keys the next scan has to sort.
+    /// How many keys the next scan may have to sort.
     pub(super) fn unsorted_keys(&self) -> usize {
-        if matches!(&self.order, Order::Made(made) if made.get().is_none()) {
-            self.keys()
-        } else {
-            0
-        }
+        self.order.unsorted_keys(&self.chains)
     }
 
     /// The number of keys that have versions.
@@ -263,11 +265,9 @@ mod tests {
         layer.put(&"b".into(), at(5), Some(b"x"));
         assert_eq!(layer.scan(&all, at(4)).count(), 0);
         layer.put(&"c".into(), at(8), None);
-        assert!(matches!(layer.order, Order::Made(_)));
         assert_eq!(layer.order_bytes(), 0);
         assert_eq!(layer.scan(&all, at(5)).count(), 1);
         layer.put(&"d".into(), at(9), None);
-        assert!(matches!(layer.order, Order::Kept { .. }));
         assert_eq!(layer.order_bytes(), 4 * ORDERED_KEY_BYTES);
     }
 }

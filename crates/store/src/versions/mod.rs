@@ -30,6 +30,7 @@ mod retained;
 mod snapshot;
 mod state;
 mod store;
+mod stretches;
 #[cfg(test)]
 mod tests;
 mod upgrade;
@@ -45,7 +46,7 @@ use super::runs::{self, Reading, Run};
 use super::{History, OutcomeTable, OutcomeVisitor, Portion, Space, StoreError, TableSizes, VersionVisitor, Versions};
 use plimsoll_core::id::{NodeId, TransactionId};
 use plimsoll_core::key::Direction;
-use plimsoll_core::key::{Key, KeyRange, Value};
+use plimsoll_core::key::{Key, KeyRange, Value, WriteSet};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Ended, Versioned};
 
@@ -477,6 +478,25 @@ impl DiskVersions {
         layers
     }
 
+    /// Puts a version, except that a new key has yet to be [ordered](Layer::order_from).
+    #[inline(always)]
+    fn add_version(&mut self, key: Key, at: Timestamp, value: Option<Value>) {
+        let below = self.frozen.as_ref().map_or(&self.reader.state, |frozen| &frozen.state);
+        // If the timestamp is above everything that was flushed, no search is needed.
+        if Some(at) <= below.highest
+            && self.active.newest(&key).is_none()
+            && let Some(last) = self.newest_below(&key).filter(|last| *last >= at)
+        {
+            panic!("{key} has a version at {last}, so none can be written at {at}");
+        }
+        self.gaps.written(&key, at, value.is_none());
+        if catalog::is_listed(&key) {
+            self.catalog.forget_row(&key, at);
+        }
+        self.active.add(&key, at, value.as_ref().map(Value::as_bytes));
+        self.hot.put(key, at, value);
+    }
+
     /// The timestamp of the newest version of `key` below the active layer.
     fn newest_below(&self, key: &Key) -> Option<Timestamp> {
         let frozen = self.frozen.as_ref().and_then(|frozen| frozen.layer.newest(key));
@@ -576,7 +596,8 @@ impl Versions for DiskVersions {
             direction,
             expired_at,
         };
-        let erasures: Vec<_> = self.erasures().filter(|erasure| erasure.at <= at).collect();
+        let is_in_the_way = |erasure: &&Erasure| erasure.at <= at && !erasure.range.within(range).is_empty();
+        let erasures: Vec<_> = self.erasures().filter(is_in_the_way).collect();
         if erasures.is_empty() && plimsoll_core::codec::takes_shortcuts() {
             let seek = |range: &KeyRange| self.slots(&self.reader.versions, (range, at, direction));
             return self.read(|_| self.gaps.scan_in_stretches(sought, seek, read::Slots::take_stretch));
@@ -606,20 +627,17 @@ impl Versions for DiskVersions {
     }
 
     fn put(&mut self, key: Key, at: Timestamp, value: Option<Value>) {
-        let below = self.frozen.as_ref().map_or(&self.reader.state, |frozen| &frozen.state);
-        // If the timestamp is above everything that was flushed, no search is needed.
-        if Some(at) <= below.highest
-            && self.active.newest(&key).is_none()
-            && let Some(last) = self.newest_below(&key).filter(|last| *last >= at)
-        {
-            panic!("{key} has a version at {last}, so none can be written at {at}");
+        let known_keys = self.active.keys();
+        self.add_version(key, at, value);
+        self.active.order_from(known_keys);
+    }
+
+    fn put_all(&mut self, at: Timestamp, writes: WriteSet) {
+        let known_keys = self.active.keys();
+        for (key, value) in writes {
+            self.add_version(key, at, value);
         }
-        self.gaps.written(&key, at, value.is_none());
-        if catalog::is_listed(&key) {
-            self.catalog.forget_row(&key, at);
-        }
-        self.active.put(&key, at, value.as_ref().map(Value::as_bytes));
-        self.hot.put(key, at, value);
+        self.active.order_from(known_keys);
     }
 
     fn delete_range(&mut self, range: &KeyRange, at: Timestamp) {

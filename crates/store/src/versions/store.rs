@@ -15,7 +15,7 @@ use super::layer::Layer;
 use super::manifest::{Contents, Found, Manifest};
 use super::merge::Step;
 use super::reader::Reader;
-use super::upkeep::{Upkeep, merges_in};
+use super::upkeep::{Upkeep, merge_if_there_is_room, merges_in};
 use super::writing::{FILES_OPEN_MAX, Writing};
 use super::{plan, upgrade};
 use plimsoll_core::key::{Key, KeyRange};
@@ -243,7 +243,7 @@ impl Store {
             next_number,
         };
         let result = write(&mut writing).and_then(|written| {
-            upkeep.merge_if_there_is_room(&mut writing, (oldest, layer.bytes()))?;
+            merge_if_there_is_room(upkeep, &mut writing, (oldest, layer.bytes()))?;
             self.disk
                 .sync()
                 .map_err(|error| StoreError::of_medium(&*self.disk, &self.name, "sync the directory of", error))?;

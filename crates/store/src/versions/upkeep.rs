@@ -60,45 +60,45 @@ pub(super) fn merges_in(runs: &[Arc<Run>]) -> impl Iterator<Item = Range<usize>>
     chunks.filter(|runs| runs.len() > 1)
 }
 
-impl Upkeep {
-    /// Takes the steps that are due after a flush of `written` bytes. If there is no space for
-    /// them, the flush goes on without.
-    #[inline(never)]
-    pub(super) fn merge_if_there_is_room(
-        &mut self,
-        writing: &mut Writing<'_>,
-        (oldest, written): (Hlc, u64),
-    ) -> Result<(), StoreError> {
-        let flush = writing.next.state.flushes;
-        // This frees space without needing any.
-        writing.settle_erasures(oldest)?;
-        writing.survey(self)?;
-        if flush >= self.again_from {
-            match writing.take_steps(self, oldest, written) {
-                Err(error) if matches!(error, StoreError::Full { .. }) || writing.cache.outlives(&error) => {
-                    self.swept.clear();
-                    writing.give_up_merges(|_, _| true);
-                    self.again_from = flush + if error.is_damage() { 1 } else { FLUSHES_WITHOUT_MERGES };
-                    let kept = &writing.before.numbers() | &writing.next.numbers();
-                    RunFile::remove_others(writing.disk, writing.name, |number| kept.contains(&number))?;
-                }
-                taken => taken?,
+/// Takes the steps that are due after a flush of `written` bytes. If there is no space for
+/// them, the flush goes on without.
+///
+/// Profiles tell merges from flushes by this function, so it stays a free one with this name.
+#[inline(never)]
+pub(super) fn merge_if_there_is_room(
+    upkeep: &mut Upkeep,
+    writing: &mut Writing<'_>,
+    (oldest, written): (Hlc, u64),
+) -> Result<(), StoreError> {
+    let flush = writing.next.state.flushes;
+    // This frees space without needing any.
+    writing.settle_erasures(oldest)?;
+    writing.survey(upkeep)?;
+    if flush >= upkeep.again_from {
+        match writing.take_steps(upkeep, oldest, written) {
+            Err(error) if matches!(error, StoreError::Full { .. }) || writing.cache.outlives(&error) => {
+                upkeep.swept.clear();
+                writing.give_up_merges(|_, _| true);
+                upkeep.again_from = flush + if error.is_damage() { 1 } else { FLUSHES_WITHOUT_MERGES };
+                let kept = &writing.before.numbers() | &writing.next.numbers();
+                RunFile::remove_others(writing.disk, writing.name, |number| kept.contains(&number))?;
             }
+            taken => taken?,
         }
-        self.garbage.on_merged(&writing.next.versions);
-        self.swept = &self.swept & &writing.next.numbers();
-        writing.survey(self)?;
-        let (runs, dead) = (&writing.next.versions, dead_samples(writing.space(), Load::Quiet));
-        let has_begun = merges_in(runs).next().is_some() || !self.swept.is_empty() || writing.unfit_part().is_some();
-        let swept = runs.iter().filter_map(|run| self.garbage.due_from(run, dead));
-        writing.next.merge_from = swept
-            .chain(plan::due_from(&writing.totals(), writing.step_bytes_max()))
-            .chain(writing.erased_files_from())
-            .chain(has_begun.then_some(Hlc::ZERO))
-            .min();
-        writing.next.reclaimable_bytes = writing.reclaimable_bytes(&self.garbage, oldest, dead);
-        Ok(())
     }
+    upkeep.garbage.on_merged(&writing.next.versions);
+    upkeep.swept = &upkeep.swept & &writing.next.numbers();
+    writing.survey(upkeep)?;
+    let (runs, dead) = (&writing.next.versions, dead_samples(writing.space(), Load::Quiet));
+    let has_begun = merges_in(runs).next().is_some() || !upkeep.swept.is_empty() || writing.unfit_part().is_some();
+    let swept = runs.iter().filter_map(|run| upkeep.garbage.due_from(run, dead));
+    writing.next.merge_from = swept
+        .chain(plan::due_from(&writing.totals(), writing.step_bytes_max()))
+        .chain(writing.erased_files_from())
+        .chain(has_begun.then_some(Hlc::ZERO))
+        .min();
+    writing.next.reclaimable_bytes = writing.reclaimable_bytes(&upkeep.garbage, oldest, dead);
+    Ok(())
 }
 
 impl Writing<'_> {

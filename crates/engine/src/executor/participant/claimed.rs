@@ -13,7 +13,7 @@ use plimsoll_core::groups::{
     Claim, Contribution, Fetch, Fetches, GroupSet, Location, Mode, Note, Values, is_always_for_all,
 };
 use plimsoll_core::id::GroupId;
-use plimsoll_core::key::{Direction, Key, KeyRange, Value, history};
+use plimsoll_core::key::{Direction, Key, KeyRange, Value, WriteSet, history};
 use plimsoll_core::limits::{CONTRIBUTION_BYTES_MAX, KEY_BYTES_MAX};
 use plimsoll_core::thunk::{Effects, Portion, View};
 use plimsoll_core::time::Hlc;
@@ -344,7 +344,7 @@ impl View for Claimed<'_> {
         self.whole.catalog(key)
     }
 
-    fn conclude(&self, outcome: &mut Outcome, writes: &mut BTreeMap<Key, Option<Value>>) {
+    fn conclude(&self, outcome: &mut Outcome, writes: &mut WriteSet) {
         if let Some(key) = writes.keys().find(|key| !self.is_abandoned() && !self.may_write(key)) {
             self.miss::<()>(key);
         }
@@ -367,7 +367,7 @@ impl View for Claimed<'_> {
             });
         }
         if let Some(abort) = abort.take() {
-            (*outcome, *writes) = (Outcome::Aborted(abort), BTreeMap::new());
+            (*outcome, *writes) = (Outcome::Aborted(abort), WriteSet::new());
         }
         if !fetches.is_empty() {
             let mut bytes = Vec::new();

@@ -5,6 +5,7 @@
 #![allow(clippy::disallowed_methods, reason = "these tests wait for real time")]
 
 mod actions;
+mod added_fields;
 mod carrying;
 mod catalog;
 mod cluster;

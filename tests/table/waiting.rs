@@ -1,5 +1,6 @@
 //! Calls wait for migrations and for `delete_later`, and so never meet half of either.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{STRICT, all, also_with_groups, builder, until};
 use crate::loopback::{Cluster, PATIENCE};
+use crate::stepped::Stepped;
 
 /// The deadline of handles whose calls wait in vain. Their other calls must meet it under load.
 const GIVES_UP_AFTER: Duration = Duration::from_secs(10);
@@ -206,6 +208,48 @@ async fn a_step_that_is_not_deterministic_is_refused_before_it_changes_a_row() {
     })]);
     let database = shop(folder.path(), drawn).open().await.unwrap();
     assert_eq!(database.table_ready("prices").await.unwrap().migrations[0].rows, ROWS);
+}
+
+/// What a step writes besides its own row: it changes, deletes and adds rows ahead of that.
+fn writes_ahead(id: u64) -> Vec<(u64, Option<u64>)> {
+    match id % 700 {
+        300 => vec![(id + 1, Some(id))],
+        400 => vec![(id + 9, None), (id + 200, None)],
+        500 if id < ROWS => vec![(ROWS + id, Some(1))],
+        _ => Vec::new(),
+    }
+}
+
+#[test]
+fn a_step_meets_each_row_as_the_steps_before_have_left_it() {
+    let mut model = BTreeMap::from_iter((0..ROWS).map(|id| (id, 3)));
+    let (mut next, mut steps) = (0, 0);
+    while let Some((&id, price)) = model.range_mut(next..).next() {
+        *price *= 100;
+        for (ahead, price) in writes_ahead(id) {
+            match price {
+                Some(price) => model.insert(ahead, price),
+                None => model.remove(&ahead),
+            };
+        }
+        next = id + 1;
+        steps += 1;
+    }
+
+    let migrating = PRICES.migrating([("ahead", |tx, id, euros| {
+        PRICES.put(tx, id, &(100 * euros))?;
+        writes_ahead(id).into_iter().try_for_each(|(ahead, price)| match price {
+            Some(price) => PRICES.put(tx, ahead, &price),
+            None => PRICES.delete(tx, ahead),
+        })
+    })]);
+    let mut rows = Stepped::at(7);
+    rows.deploy(&PRICES.into()).unwrap();
+    rows.call(&stock()).unwrap();
+    rows.deploy(&migrating).unwrap();
+    let stored = rows.rows.iter().flat_map(|(key, value)| PRICES.decode_row(key, value));
+    assert_eq!(BTreeMap::from_iter(stored), model);
+    assert_eq!(rows.state(&migrating).migrations[0].rows, steps);
 }
 
 const TICKETS: Table<u64, (u64, Option<u128>)> = Table::new("tickets");

@@ -167,6 +167,10 @@ impl Plimsoll {
                                 continue;
                             }
                         } else if state.is_settled() {
+                            // A restore may have brought rows that lack a field.
+                            if let Some(Err(why)) = own.map(|own| own.check_defaults(&state)) {
+                                return Err(failed(vec![why]));
+                            }
                             let is_unchecked = |own: &&Definition| may_check && self.own(own).needs_check(&state);
                             let Some(own) = own.filter(is_unchecked) else {
                                 return Ok(state);

@@ -180,6 +180,7 @@ impl Plimsoll {
             }
         }
         if let Some(stored) = stored.as_ref().filter(|stored| own.is_unchanged_in(stored)) {
+            plan.refusals.extend(table.check_defaults(stored).err());
             if table.may_differ_unseen(stored) && stored.problems.is_empty() {
                 let checked = self.check_rows(table, stored, ReadMode::Strict).await?;
                 plan.refusals.extend(checked.err().into_iter().flatten());

@@ -37,6 +37,7 @@ struct Fact {
     shop: u32,
     code: String,
     cents: i32,
+    note: Option<u8>,
 }
 
 trait Sale: Row<Key = u64> {
@@ -48,11 +49,15 @@ trait Sale: Row<Key = u64> {
 }
 
 macro_rules! sale {
-    ($(#[$of_row:meta])* $name:ident, $units:literal, $(#[$shop:meta])? shop, $(#[$code:meta])? code, $(#[$amount:meta])? amount) => {
+    (
+        $(#[$of_row:meta])* $name:ident, $units:literal,
+        $(#[$shop:meta])? shop, $(#[$code:meta])? code, $(#[$amount:meta])? amount $(, $(#[$of_note:meta])? $note:ident)?
+    ) => {
         #[derive(Serialize, Deserialize, Row)]
         $(#[$of_row])*
         struct $name {
             id: u64,
+            $($(#[$of_note])? $note: Option<u8>,)?
             $(#[$shop])?
             shop: u32,
             $(#[$code])?
@@ -65,14 +70,14 @@ macro_rules! sale {
         impl Sale for $name {
             const UNITS: i32 = $units;
 
-            fn of(id: u64, Fact { shop, code, cents }: Fact) -> Self {
-                let (amount, padding) = (cents * Self::UNITS, Value::new(vec![0; PADDING_BYTES]));
-                Self { id, shop, code, amount, padding }
+            fn of(id: u64, fact: Fact) -> Self {
+                let (amount, padding) = (fact.cents * Self::UNITS, Value::new(vec![0; PADDING_BYTES]));
+                Self { id, shop: fact.shop, code: fact.code, amount, padding $(, $note: fact.note)? }
             }
 
             fn fact(self) -> Fact {
-                let Self { shop, code, amount, .. } = self;
-                Fact { shop, code, cents: amount / Self::UNITS }
+                let note = [$(self.$note,)? None][0];
+                Fact { shop: self.shop, code: self.code, cents: self.amount / Self::UNITS, note }
             }
         }
     };
@@ -101,6 +106,18 @@ sale!(
 );
 sale!(
     #[row(table = "sales", key = id, total(amount, by = shop, ranked), total)]
+    Noted,
+    1,
+    #[row(index)]
+    shop,
+    #[row(unique)]
+    code,
+    #[row(index)]
+    amount,
+    note
+);
+sale!(
+    #[row(table = "sales", key = id, total(amount, by = shop, ranked), total)]
     Referring,
     1,
     #[row(references = Shop)]
@@ -108,7 +125,9 @@ sale!(
     #[row(unique)]
     code,
     #[row(index)]
-    amount
+    amount,
+    #[row(index)]
+    note
 );
 sale!(
     #[row(table = "sales", key = id, total, rule(by_sign, BY_SIGN.index(1), BY_LENGTH.index(1)))]
@@ -117,7 +136,8 @@ sale!(
     #[row(index)]
     shop,
     code,
-    amount
+    amount,
+    note
 );
 sale!(
     #[row(table = "sales", key = id, version = 2, evolved_from_version = (Referring, 1))]
@@ -129,7 +149,8 @@ sale!(
     #[row(unique)]
     code,
     #[row(index)]
-    amount
+    amount,
+    note
 );
 
 const BY_SIGN: Totals<bool> = Totals::new("sales", "sales.by-sign");
@@ -155,6 +176,7 @@ fn add_a_cent(tx: &mut Evaluation<'_>, _: u64, sale: Converted) -> Result<(), Ab
 enum Version {
     Plain,
     Summed,
+    Noted,
     Referring,
     Computed,
     Converted,
@@ -166,6 +188,7 @@ macro_rules! with_sale {
         match $version {
             Version::Plain => $call::<Plain>($($argument),*),
             Version::Summed => $call::<Summed>($($argument),*),
+            Version::Noted => $call::<Noted>($($argument),*),
             Version::Referring => $call::<Referring>($($argument),*),
             Version::Computed => $call::<Computed>($($argument),*),
             Version::Converted | Version::Migrated => $call::<Converted>($($argument),*),
@@ -241,7 +264,7 @@ struct Model {
 }
 
 impl Model {
-    fn draw(&self, random: &mut Xoshiro256PlusPlus) -> Step {
+    fn draw(&self, version: Version, random: &mut Xoshiro256PlusPlus) -> Step {
         let id = random.random_range(0..ROWS + 10);
         let shop = random.random_range(0..SHOPS + 2);
         let mut fact = self.sales.get(&id).cloned().unwrap_or_else(|| first_fact(id));
@@ -252,6 +275,9 @@ impl Model {
             3 => return Step::CloseShop(shop),
             4..=6 => fact.shop = shop,
             7..=8 => fact.code = format!("c{}", random.random_range(0..2 * ROWS)),
+            9 if !matches!(version, Version::Plain | Version::Summed) => {
+                fact.note = random.random::<u8>().checked_sub(99)
+            }
             _ => fact.cents = random.random_range(-500..500),
         }
         Step::Put(id, fact)
@@ -301,6 +327,7 @@ fn first_fact(id: u64) -> Fact {
         shop: id as u32 % SHOPS,
         code: format!("c{id}"),
         cents: id as i32 - 20,
+        note: None,
     }
 }
 
@@ -328,6 +355,10 @@ fn compare<S: Sale>(stored: &Stored, model: &Model) {
     }
     if is_ready(Plain::BY_CODE.name()) {
         assert_eq!(rows(stored, Plain::BY_CODE), model.entries(|_, fact| fact.code.clone()));
+    }
+    if is_ready(Referring::BY_NOTE.name()) {
+        let wanted = model.entries(|id, fact| (fact.note, id));
+        assert_eq!(rows(stored, Referring::BY_NOTE), wanted);
     }
     if is_ready(BY_LENGTH.name()) {
         let wanted = model.entries(|id, fact| (fact.code.len() as u64, id));
@@ -421,12 +452,14 @@ impl Database {
     }
 }
 
-/// Totals and indexes are added, rolled back and added again, and a reference comes and goes.
-const VERSIONS: [Version; 9] = [
+/// Totals and indexes are added, rolled back and added again, and a reference comes and goes. The
+/// table gains an optional field, and then an index on it, while most rows lack it.
+const VERSIONS: [Version; 10] = [
     Version::Plain,
     Version::Summed,
     Version::Plain,
     Version::Summed,
+    Version::Noted,
     Version::Referring,
     Version::Computed,
     Version::Referring,
@@ -450,7 +483,14 @@ async fn run(seed: u64, restored_at: Option<usize>) {
     let mut database = Database::Stepped(rows);
     let (mut refused, mut during_builds) = (0, 0);
     for (number, version) in VERSIONS.into_iter().enumerate() {
+        let was_settled = state_in(&database.stored().await).is_settled();
         database = database.deploy(folder.path(), version).await;
+        if version == Version::Noted && was_settled {
+            assert!(
+                state_in(&database.stored().await).is_settled(),
+                "an option needs no pass"
+            );
+        }
         if restored_at == Some(number) {
             assert!(!state_in(&database.stored().await).is_settled());
             database = database.restore(folder.path(), version).await;
@@ -462,7 +502,7 @@ async fn run(seed: u64, restored_at: Option<usize>) {
         let steps = if matches!(database, Database::Real(_)) { 6 } else { 30 };
         for _ in 0..steps {
             let is_settled = state_in(&database.stored().await).is_settled();
-            let step = model.draw(&mut random);
+            let step = model.draw(version, &mut random);
             let (is_duplicate, leaves_orphan) = (model.is_duplicate(&step), model.leaves_orphan(&step));
             // Without the index nothing would refuse these, and a later build would fail.
             if is_duplicate && version == Version::Computed || leaves_orphan && !version.refers() {
@@ -510,7 +550,7 @@ async fn run(seed: u64, restored_at: Option<usize>) {
             with_sale!(version, compare(&database.stored().await, &model));
         }
         // Only a deploy over a settled table takes the shortcuts.
-        if number < 2 || random.random_bool(0.6) {
+        if number < 2 || number == 3 && seed % 4 != 1 || random.random_bool(0.6) {
             database.settle(version).await;
             with_sale!(version, compare(&database.stored().await, &model));
         }
@@ -540,6 +580,8 @@ async fn indexes_totals_and_references_agree_with_the_model() {
 #[tokio::test(flavor = "multi_thread")]
 async fn they_agree_after_a_restore_during_a_build() {
     run(3, Some(1)).await;
+    // The restored rows lack the field whose index is being built.
+    run(4, Some(5)).await;
 }
 
 #[test]
@@ -552,6 +594,6 @@ fn they_agree_with_groups() {
 #[ignore = "300 seeds: with --release in some minutes"]
 async fn three_hundred_seeds() {
     for seed in 0..300 {
-        run(seed, (seed % 10 == 0).then_some(4)).await;
+        run(seed, (seed % 10 == 0).then_some(5)).await;
     }
 }

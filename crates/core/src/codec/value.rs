@@ -8,6 +8,7 @@
 //! `docs/internals/decisions.md#the-codec` gives the reasons; tests: `tests/codec.rs`,
 //! `tests/values/`.
 
+pub(super) mod added;
 pub mod annex;
 pub mod call;
 pub(super) mod carry;

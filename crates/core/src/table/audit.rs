@@ -272,15 +272,16 @@ fn audit(table: &AnyTable<'_>, stored: &Value, times: usize) -> Result<Audited, 
         });
     }
     check_writer(&table.types, [stored, &rewritten])?;
-    let (
-        merged,
-        Difference {
-            unknown,
-            misread,
-            is_renamed,
-            is_narrowed,
-        },
-    ) = table.carry(stored, &*value, None).map_err(unwritable)?;
+    let (merged, difference) = match Difference::without_loss(stored, &rewritten) {
+        Some(difference) => (None, difference),
+        None => table.carry(stored, &*value, None).map_err(unwritable)?,
+    };
+    let Difference {
+        unknown,
+        misread,
+        is_renamed,
+        is_narrowed,
+    } = difference;
     let lacks = |part: String| format!("has {part}, which the type lacks; {REMEDY}");
     match misread {
         Some(part) => Err(Problem::new(lacks(part))),

@@ -22,9 +22,18 @@ use crate::transaction::Abort;
 /// So many rows at each end of a table are tried out, so that most mistakes are refused at once.
 const ROWS_TRIED: usize = 4;
 /// Each of them is read so often, which shows even a random `bool`.
-const READINGS: usize = 32;
+pub(super) const READINGS: usize = 32;
 /// Larger rows are left to the build, because all transactions wait for a declaration.
 const TRIED_BYTES_MAX: usize = 16 << 10;
+
+/// What the rows at both ends of a table are like.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum TriedRows {
+    None,
+    /// All are stored with the names of their fields.
+    Named,
+    SomeByPosition,
+}
 
 /// The arguments with which a program declares a table.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -169,7 +178,14 @@ impl Definition {
             }
             return Ok(entry);
         }
-        let is_empty = !self.try_rows(evaluation, &entry)?;
+        let tried = self.try_rows(evaluation, &entry)?;
+        if let Some(stored) = &stored
+            && tried == TriedRows::Named
+            && by.checked != Some(true)
+        {
+            self.adopt_added_fields(stored, &mut entry);
+        }
+        let is_empty = tried == TriedRows::None;
         if is_empty && let Some(rule) = &by.rule {
             entry.lineage.rule_checked_by = Some(rule.program);
         }
@@ -204,13 +220,16 @@ impl Definition {
         Ok(entry)
     }
 
-    /// Refuses the type unless it reads the rows at both ends of the table. Returns whether there
-    /// are any.
-    fn try_rows(&self, evaluation: &mut Evaluation<'_>, entry: &Entry) -> Result<bool, Abort> {
-        let mut has_rows = false;
+    /// Refuses the type unless it reads the rows at both ends of the table.
+    fn try_rows(&self, evaluation: &mut Evaluation<'_>, entry: &Entry) -> Result<TriedRows, Abort> {
+        let mut tried = TriedRows::None;
         for direction in [Direction::Forward, Direction::Backward] {
             for (row, value) in evaluation.scan(&range_of(self.name), ROWS_TRIED, direction)? {
-                has_rows = true;
+                if Annexed::of(value.as_bytes()).is_none() {
+                    tried = TriedRows::SomeByPosition;
+                } else if tried == TriedRows::None {
+                    tried = TriedRows::Named;
+                }
                 let checked = match &entry.schema {
                     Some(_) if value.as_bytes().len() > TRIED_BYTES_MAX => Ok(()),
                     Some(_) => self.check_row((&row, &value), entry.evidence(), READINGS).map(drop),
@@ -219,7 +238,7 @@ impl Definition {
                 checked.map_err(Abort::Refused)?;
             }
         }
-        Ok(has_rows)
+        Ok(tried)
     }
 
     /// Tries some rows of a table whose definition looks unchanged, if its type is opaque and
@@ -388,6 +407,11 @@ impl Definition {
                 "table {table} has rows of an earlier release that are still read by position; run the program with the \
                  earlier type until the table is built without problems"
             ));
+        }
+        self.check_unsaved(&lineage.unsaved)?;
+        if is_changed {
+            // The rows that a migration has saved so far have the type before.
+            lineage.unsaved.saved_by = None;
         }
         let stale = by.rule.as_ref().and_then(|rule| rule.enter_into(&mut lineage));
         let mut stale = stale.cloned().unwrap_or_default();

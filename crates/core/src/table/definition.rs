@@ -66,7 +66,11 @@ pub struct Definition {
     pub(super) samples: Vec<Value>,
     /// The same samples as level 3 encodes them.
     pub(super) former_samples: Vec<Value>,
+    pub(super) sample: Sample,
 }
+
+/// Makes values of the rows' type, in which the named fields are `None`.
+type Sample = fn(Numbers, &[String]) -> Samples;
 
 impl<K, V, I> From<Table<K, V, I>> for Definition
 where
@@ -104,7 +108,7 @@ struct Typed {
     row_key: Option<RowKey>,
     partition: Option<fn() -> Component>,
     row_type: Probed,
-    sample: fn(Numbers) -> Samples,
+    sample: Sample,
     notated_outline: fn() -> Outline,
 }
 
@@ -125,7 +129,7 @@ impl Definition {
                 );
             }
         }
-        let (values, outline) = catch(|| (typed.sample)(numbers)).unwrap_or((
+        let (values, outline) = catch(|| (typed.sample)(numbers, &[])).unwrap_or((
             Vec::new(),
             Outline {
                 hash: 0,
@@ -193,6 +197,7 @@ impl Definition {
                 let _inexact = codec::inexactly();
                 samples()
             },
+            sample: typed.sample,
             rows,
         };
         definition.rules = definition.own_rules();

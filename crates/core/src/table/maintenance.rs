@@ -3,7 +3,8 @@
 //!
 //! A build has three passes. The first checks each row and writes its entries, the second removes
 //! the entries that no row lists, and only if no row had a problem does the third rewrite values.
-//! At level 3, and for rows without an annex, the first pass rewrites them.
+//! At level 3, and for rows without an annex, the first pass rewrites them. A type that has only
+//! [gained options](super::added_fields) needs no build.
 //!
 //! Where nothing has changed but that indexes are added, one pass adds their entries and checks
 //! nothing. Where indexes are only [dropped](super::dropping), the second pass alone is left. New
@@ -97,6 +98,7 @@ impl Maintenance for Definition {
     fn switch(&self, evaluation: &mut Evaluation<'_>) -> Result<(), Abort> {
         match TABLES.get(evaluation, self.name)? {
             Some(state) if self.is_adopted_in(&state) => {
+                self.check_defaults(&state).map_err(Abort::Refused)?;
                 self.check_unseen_change(evaluation, &state, 0)?;
                 let mut entry = Entry::unpack(state);
                 if self.forget_other_check(&mut entry, 0) {
@@ -131,6 +133,7 @@ impl Definition {
             entry.lineage.rehearsed = RowKinds::default();
         }
         self.save_indexes(evaluation, &entry)?;
+        let has_built = entry.state.building.is_some();
         let is_filling = is_batch && entry.is_filling() && !evaluation.has_groups();
         let mut until = evaluation.cost() + if is_filling { FILLING_TIMES * cost } else { cost };
         let has_deleted_range = is_batch && self.delete_dropped_range(evaluation, &mut entry)?;
@@ -153,6 +156,11 @@ impl Definition {
         let may_migrate = is_batch || evaluation.scan(&range_of(self.name), 1, Direction::Forward)?.is_empty();
         let is_held = entry.schema.as_ref().is_some_and(|schema| schema.is_on_trial) && entry.state.building.is_none();
         let is_queued = is_batch && self.awaits_other_migration(evaluation, &entry);
+        // With groups, a batch must find its keys in a dry run.
+        let may_read_all = entry.is_rehearsed() && !evaluation.has_groups() && !evaluation.has_discovered();
+        if is_batch && may_read_all && !has_built && !is_held && !is_queued {
+            self.migrate_stored(evaluation, &mut entry, &mut until)?;
+        }
         while may_migrate
             && !is_held
             && !is_queued
@@ -408,6 +416,7 @@ impl Definition {
     /// A row with a problem has got none of its entries, so no new index is complete then.
     fn end_pass(&self, Entry { state, schema, lineage }: &mut Entry) {
         let passed = state.building.take();
+        let has_checked_rows = schema.as_ref().is_some_and(|schema| !schema.is_filling);
         lineage.rehearsed = RowKinds::default();
         schema.iter_mut().for_each(|schema| schema.is_filling = false);
         if !state.problems.is_empty() {
@@ -427,6 +436,9 @@ impl Definition {
             if schema.is_rewriting {
                 (state.building, state.is_cleaning) = (passed, false);
                 return;
+            }
+            if has_checked_rows {
+                self.forget_saved(&mut lineage.unsaved, schema.is_rolled_back());
             }
             if std::mem::take(&mut schema.is_one_way) {
                 schema.end_history();

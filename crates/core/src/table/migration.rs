@@ -11,15 +11,22 @@ use std::rc::Rc;
 
 use super::catalog::{self, MigrationState, TABLES, TableState};
 use super::definition::{Definition, ForRow};
-use super::maintenance::next_of;
+use super::index_rules::within;
+use super::maintenance::{next_of, rest_of};
 use super::range_of;
 use super::row_kinds::RowKinds;
-use super::schema::Entry;
+use super::schema::{Entry, Lineage, Unsaved};
 use crate::codec::{self, decode_value};
 use crate::key::{Key, Value};
+use crate::limits::ENTRY_COST;
 use crate::record::Rules;
-use crate::thunk::{Direction, Evaluation};
+use crate::thunk::{Direction, Evaluation, Portion};
 use crate::transaction::Abort;
+
+const STORED_AT_ONCE: Portion = Portion {
+    entries: 64,
+    bytes: 256 << 10,
+};
 
 /// What every call of a program needs to know of a table with migrations.
 struct Progress {
@@ -178,30 +185,75 @@ impl Definition {
 
     /// Takes the first unfinished migration a few rows further.
     pub(super) fn migrate(&self, evaluation: &mut Evaluation<'_>, entry: &mut Entry) -> Result<(), Abort> {
+        self.migrate_by(evaluation, entry, &mut |evaluation, stepper| {
+            for (row, _) in next_of(evaluation, self.name, &mut stepper.migration.next)? {
+                // The step may have changed this row when it had the one before.
+                if let Some(value) = evaluation.get(&row)? {
+                    stepper.step(evaluation, &row, &value)?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// The same until the cost reaches `until`, for a batch that has not written the table yet. It
+    /// reads many stored rows at once, so it stops when a step has written ahead of its own row.
+    pub(super) fn migrate_stored(
+        &self,
+        evaluation: &mut Evaluation<'_>,
+        entry: &mut Entry,
+        until: &mut u64,
+    ) -> Result<(), Abort> {
+        assert!(entry.is_rehearsed(), "only then are the writes of a step known");
+        self.migrate_by(evaluation, entry, &mut |evaluation, stepper| {
+            loop {
+                let rest = rest_of(self.name, &mut stepper.migration.next);
+                // A row counts when its turn comes, or a large one would end the batches before it.
+                let found = evaluation.free_of_charge(|evaluation| evaluation.portion(&rest, STORED_AT_ONCE))?;
+                for one @ (row, stored) in &found {
+                    stepper.step(evaluation, row, &stored.value)?;
+                    *until = until.saturating_sub((ENTRY_COST + Portion::bytes_of(one)) as u64);
+                    if stepper.has_written_ahead || evaluation.cost() >= *until {
+                        stepper.migration.next = Some(row.next());
+                        return Ok(());
+                    }
+                }
+                let Some((last, _)) = found.last().filter(|_| STORED_AT_ONCE.is_filled_by(&found)) else {
+                    return Ok(());
+                };
+                stepper.migration.next = Some(last.next());
+            }
+        })
+    }
+
+    /// `pass` takes the step over some rows, and clears the migration's position at the end.
+    fn migrate_by(&self, evaluation: &mut Evaluation<'_>, entry: &mut Entry, pass: Pass<'_>) -> Result<(), Abort> {
         let is_rehearsed = entry.is_rehearsed();
         let Entry { state, lineage, .. } = entry;
         let Some(migration) = state.migrations.iter_mut().find(|migration| !migration.is_done) else {
             return Ok(());
         };
-        let (step, mut touched) = (self.step_of(migration), BTreeSet::new());
-        for (row, _) in next_of(evaluation, self.name, &mut migration.next)? {
-            // The step may have changed this row when it had the one before.
-            if let Some(value) = evaluation.get(&row)? {
-                evaluation.with_privilege(false, |evaluation| {
-                    evaluation.taking(&mut touched, |evaluation| {
-                        if !is_rehearsed {
-                            return step(evaluation, &row, &value);
-                        }
-                        let step = (migration.name.as_str(), step);
-                        self.run_step(evaluation, step, (&row, &value), &mut lineage.rehearsed)
-                    })
-                })?;
-                migration.rows += 1;
-            }
+        if migration.next.is_none() && !lineage.unsaved.samples.is_empty() {
+            lineage.unsaved.saved_by = Some(migration.name.clone());
         }
+        let mut stepper = Stepper {
+            table: self,
+            step: self.step_of(migration),
+            migration,
+            lineage,
+            is_rehearsed,
+            has_written_ahead: false,
+        };
+        let mut touched = BTreeSet::new();
+        evaluation.with_privilege(false, |evaluation| {
+            evaluation.taking(&mut touched, |evaluation| pass(evaluation, &mut stepper))
+        })?;
         migration.is_done = migration.next.is_none();
         if migration.is_done {
             lineage.rehearsed = RowKinds::default();
+            if lineage.unsaved.saved_by.as_ref() == Some(&migration.name) {
+                lineage.unsaved = Unsaved::default();
+            }
         }
         if state.migrations.iter().all(|migration| migration.is_done) {
             lineage.taken.clear();
@@ -210,5 +262,53 @@ impl Definition {
             lineage.taken.insert(self.name.to_owned());
         }
         Ok(())
+    }
+}
+
+type Pass<'a> = &'a mut dyn FnMut(&mut Evaluation<'_>, &mut Stepper<'_>) -> Result<(), Abort>;
+
+/// Runs the step of one migration for row after row.
+struct Stepper<'a> {
+    table: &'a Definition,
+    step: &'a ForRow,
+    migration: &'a mut MigrationState,
+    lineage: &'a mut Lineage,
+    is_rehearsed: bool,
+    /// Whether a rehearsed step has written a key of the table behind that of its row.
+    has_written_ahead: bool,
+}
+
+impl Stepper<'_> {
+    fn step(&mut self, evaluation: &mut Evaluation<'_>, row: &Key, value: &Value) -> Result<(), Abort> {
+        if self.is_rehearsed {
+            self.rehearsed_step(evaluation, row, value)?;
+        } else {
+            (self.step)(evaluation, row, value)?;
+        }
+        self.migration.rows += 1;
+        let unsaved = &mut self.lineage.unsaved;
+        if unsaved.saved_by.is_some() && !self.table.is_saved(evaluation, row) {
+            unsaved.saved_by = None;
+        }
+        Ok(())
+    }
+
+    /// Repeats the step for the first row of each kind, see [`rehearsal`](super::rehearsal).
+    fn rehearsed_step(&mut self, evaluation: &mut Evaluation<'_>, row: &Key, value: &Value) -> Result<(), Abort> {
+        let (table, step) = (self.table, self.step);
+        let is_ahead = |key: &Key| key > row && within(table.name, key.as_bytes()).is_some();
+        let is_kept = evaluation.tentatively(
+            |evaluation| step(evaluation, row, value),
+            |evaluation, writes| {
+                self.has_written_ahead |= evaluation.last_written(writes).any(is_ahead);
+                !self.lineage.rehearsed.insert(value, evaluation.own_write(row), writes)
+            },
+        )?;
+        if is_kept {
+            return Ok(());
+        }
+        // An error is rehearsed too, because other replicas may not have got it.
+        table.rehearse_step(evaluation, (&self.migration.name, step), (row, value))?;
+        step(evaluation, row, value)
     }
 }

@@ -9,6 +9,7 @@
 //! thunks, and [`index`] the entries that are kept with the rows. [`number`] has numbers that a
 //! thunk can add to without reading them. Tests: `tests/table/`.
 
+mod added_fields;
 mod audit;
 pub mod catalog;
 mod changing;

@@ -18,26 +18,6 @@ use crate::transaction::Abort;
 const REHEARSALS: usize = 8;
 
 impl Definition {
-    /// Runs the step of a migration for one row.
-    pub(super) fn run_step(
-        &self,
-        evaluation: &mut Evaluation<'_>,
-        (migration, step): (&str, &ForRow),
-        (row, value): (&Key, &Value),
-        rehearsed: &mut RowKinds,
-    ) -> Result<(), Abort> {
-        let is_kept = evaluation.tentatively(
-            |evaluation| step(evaluation, row, value),
-            |evaluation, writes| !rehearsed.insert(value, evaluation.own_write(row), writes),
-        )?;
-        if is_kept {
-            return Ok(());
-        }
-        // An error is rehearsed too, because other replicas may not have got it.
-        self.rehearse_step(evaluation, (migration, step), (row, value))?;
-        step(evaluation, row, value)
-    }
-
     /// Tries a step on one row without any effect, and fails only if its runs differ.
     pub(super) fn rehearse_step(
         &self,

@@ -161,6 +161,9 @@ impl<'t> AnyTable<'t> {
         if is_same_row(stored, &base) {
             return Ok(Default::default());
         }
+        if let Some(difference) = Difference::without_loss(stored, &base) {
+            return Ok((None, difference));
+        }
         let new = match after {
             Some(after) => codec::encode_like(after, &annexed)?,
             None => base.clone(),

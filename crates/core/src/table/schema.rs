@@ -104,6 +104,19 @@ pub(super) struct Lineage {
     pub(super) rehearsed: RowKinds,
     /// Empty unless a record of level 7 or later has declared the table.
     pub(super) rules: IndexRules,
+    pub(super) unsaved: Unsaved,
+}
+
+/// The rows that were not saved since their type has [gained fields](super::added_fields).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Unsaved {
+    /// The fields that they may lack, for errors.
+    pub(super) fields: BTreeSet<String>,
+    /// Samples of the types that wrote them, each as it is stored and as a save would store it.
+    pub(super) samples: Vec<(Value, Value)>,
+    /// The migration under way, as long as it has left no such row behind.
+    pub(super) saved_by: Option<String>,
 }
 
 /// The hash of the outline of a table's row type.
@@ -152,6 +165,9 @@ impl Serialize for Lineage {
         }
         if !self.rules.is_empty() {
             fields.serialize_field("rules", &self.rules)?;
+        }
+        if self.unsaved != Unsaved::default() {
+            fields.serialize_field("unsaved", &self.unsaved)?;
         }
         fields.end()
     }

@@ -7,11 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::EncodeError;
+use super::added::Additions;
 use super::annex::{Annexed, is_same_row};
 use super::description::Tag;
 use super::details::encode_names;
 use super::fault::UNKNOWN_VARIANT;
 use super::parsed::Parsed;
+use super::shortcuts::takes_shortcuts;
 use super::tree::Tree;
 use crate::key::Value;
 
@@ -32,6 +34,21 @@ pub(crate) struct Difference {
     pub(crate) is_renamed: bool,
     /// Whether the type differs only in having narrower integers.
     pub(crate) is_narrowed: bool,
+}
+
+impl Difference {
+    /// What [`carry`] would find, if `base` has all parts of `stored` unchanged, so that there is
+    /// nothing to carry. The descriptions alone would not show a text that the type has replaced.
+    pub(crate) fn without_loss(stored: &Value, base: &Value) -> Option<Self> {
+        if !takes_shortcuts() {
+            return None;
+        }
+        let added = Additions::of(stored, base)?;
+        Some(Self {
+            is_narrowed: added.fields == 0 && added.is_narrower,
+            ..Self::default()
+        })
+    }
 }
 
 /// Reads a row as the type, and writes it again.

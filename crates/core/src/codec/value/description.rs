@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::counted::push_number;
+use super::counted::{is_same_name, push_number};
 use super::spelled::SpelledNames;
 
 /// What comes next in a value. The numbers are part of the format.
@@ -195,7 +195,8 @@ impl Description {
                 spelled.insert(self.bytes[*start..].to_vec(), spelled.len());
             }
         }
-        if self.bytes[*start..] != self.bytes[last.clone()] {
+        // Most elements have a single tag, for which a call of `memcmp` would be most of the work.
+        if !is_same_name(&self.bytes[*start..], &self.bytes[last.clone()]) {
             *last = *start..self.bytes.len();
             return;
         }

@@ -10,7 +10,7 @@ use super::super::DecodeError;
 use super::fault::Fault;
 use super::named::{NamedReader, Survey};
 use super::read::ValueReader;
-use super::sample::{Numbers, Outline, explore, outline_of};
+use super::sample::{Numbers, Outline, explore_without, outline_of};
 use super::write::ValueWriter;
 
 /// A value that can be written by position, and read back.
@@ -60,12 +60,13 @@ pub(crate) type Samples = (Vec<Box<dyn AnyRow>>, Outline);
 
 /// Values of `T`, always the same ones, and its outline.
 pub(crate) fn sample<T: Serialize + DeserializeOwned + 'static>() -> Samples {
-    sample_with::<T>(Numbers::SAFE)
+    sample_with::<T>(Numbers::SAFE, &[])
 }
 
-pub(crate) fn sample_with<T: Serialize + DeserializeOwned + 'static>(numbers: Numbers) -> Samples {
+/// See [`explore_without`] for `unset`.
+pub(crate) fn sample_with<T: Serialize + DeserializeOwned + 'static>(numbers: Numbers, unset: &[String]) -> Samples {
     let mut samples: Vec<Box<dyn AnyRow>> = Vec::new();
-    let outline = explore(numbers, &mut |sampler| {
+    let outline = explore_without(numbers, unset, &mut |sampler| {
         samples.push(Box::new(T::deserialize(sampler)?));
         Ok(())
     });

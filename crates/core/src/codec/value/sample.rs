@@ -8,7 +8,7 @@
 use std::any::type_name;
 use std::collections::BTreeMap;
 
-use serde::de::value::{Error, StrDeserializer};
+use serde::de::value::{Error, StrDeserializer, UnitDeserializer};
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, Error as _, MapAccess, SeqAccess, VariantAccess,
     Visitor,
@@ -72,24 +72,35 @@ pub fn outline_of<T: DeserializeOwned>() -> u64 {
 /// parts behind them are reached. Logs and rows name the hash of [`outline_of`], so this cannot
 /// replace it.
 pub(crate) fn notated_outline_of<T: DeserializeOwned>() -> Outline {
-    explore_with(Numbers::SAFE, true, &mut |sampler| T::deserialize(sampler).map(drop))
+    let sampler = Sampler {
+        numbers: Numbers::SAFE,
+        knows_notations: true,
+        ..Sampler::default()
+    };
+    explore_with(sampler, &mut |sampler| T::deserialize(sampler).map(drop))
 }
 
 /// Has a type `read` values until it has shown all its variants.
 pub(super) fn explore(numbers: Numbers, read: &mut dyn FnMut(&mut Sampler) -> Result<(), Error>) -> Outline {
-    explore_with(numbers, false, read)
+    explore_without(numbers, &[], read)
 }
 
-fn explore_with(
+/// The same, but the fields with the names `unset` are `None`, and the outline is that of a type
+/// without them. Aliases shift the positions of fields, so the outline may then be that of no type.
+pub(super) fn explore_without(
     numbers: Numbers,
-    knows_notations: bool,
+    unset: &[String],
     read: &mut dyn FnMut(&mut Sampler) -> Result<(), Error>,
 ) -> Outline {
-    let mut sampler = Sampler {
+    let sampler = Sampler {
         numbers,
-        knows_notations,
+        unset: unset.to_vec(),
         ..Sampler::default()
     };
+    explore_with(sampler, read)
+}
+
+fn explore_with(mut sampler: Sampler, read: &mut dyn FnMut(&mut Sampler) -> Result<(), Error>) -> Outline {
     let mut has_sample = false;
     for _ in 0..READINGS_MAX {
         (sampler.depth, sampler.parts) = (0, 0);
@@ -132,6 +143,8 @@ pub(super) struct Sampler {
     failures: usize,
     numbers: Numbers,
     knows_notations: bool,
+    /// See [`explore_without`].
+    unset: Vec<String>,
     depth: usize,
     parts: usize,
     outline: Outline,
@@ -158,6 +171,10 @@ impl Sampler {
         self.note(&["text"]);
         let made_up = TEXTS[self.failures.saturating_sub(1) % TEXTS.len()];
         self.notated(visitor, value).unwrap_or(made_up)
+    }
+
+    fn is_unset(&self, field: &str) -> bool {
+        self.unset.iter().any(|name| name == field)
     }
 
     fn has_room(&self) -> bool {
@@ -298,8 +315,12 @@ impl<'de> Deserializer<'de> for &mut Sampler {
         fields: Names,
         visitor: V,
     ) -> Result<V::Value, Error> {
-        self.note(fields);
-        self.deserialize_tuple(fields.len(), visitor)
+        for field in fields {
+            if !self.is_unset(field) {
+                self.note(&[field]);
+            }
+        }
+        self.within(|sampler| visitor.visit_seq(sampler.parts(fields.len(), fields)))
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
@@ -318,7 +339,8 @@ impl<'de> Deserializer<'de> for &mut Sampler {
     serde::forward_to_deserialize_any! { identifier ignored_any }
 }
 
-/// The parts that are left of a container, or a variant: the first of `names`.
+/// The parts that are left of a container, which for a struct are the last of `names`. Or a
+/// variant: the first of `names`.
 struct Parts<'a> {
     sampler: &'a mut Sampler,
     left: usize,
@@ -333,6 +355,11 @@ impl<'de> SeqAccess<'de> for Parts<'_> {
             return Ok(None);
         };
         self.left = left;
+        let field = self.names.iter().nth_back(left);
+        if field.is_some_and(|field| self.sampler.is_unset(field)) {
+            // An option reads this as `None`.
+            return seed.deserialize(UnitDeserializer::new()).map(Some);
+        }
         seed.deserialize(&mut *self.sampler).map(Some)
     }
 }

@@ -40,12 +40,8 @@ impl<'a> Fields<'a> {
     /// Returns `None` if the row is no struct, lacks the field, has anything but a scalar in it, or
     /// has a map or a long list before it.
     pub(crate) fn get(self, name: &[u8]) -> Option<Scalar<'a>> {
-        let mut reader = Reader {
-            plain: self.plain,
-            tags: self.description.strip_prefix(&[Tag::Struct as u8])?,
-            description: self.description,
-            parts_left: NESTED_PARTS_MAX,
-        };
+        let mut reader = Reader::of(self);
+        reader.tags = reader.tags.strip_prefix(&[Tag::Struct as u8])?;
         loop {
             reader.tags = reader.tags.strip_prefix(&[Tag::Field as u8])?;
             if is_same_name(reader.name()?, name) {
@@ -56,22 +52,33 @@ impl<'a> Fields<'a> {
     }
 }
 
-struct Reader<'a> {
+#[derive(Clone, Copy)]
+pub(super) struct Reader<'a> {
     /// What is left of the plain encoding and of the description.
     plain: &'a [u8],
-    tags: &'a [u8],
+    pub(super) tags: &'a [u8],
     description: &'a [u8],
     parts_left: u32,
 }
 
 impl<'a> Reader<'a> {
     #[inline(always)]
-    fn tag(&mut self) -> Option<Tag> {
+    pub(super) fn of(Fields { plain, description }: Fields<'a>) -> Self {
+        Self {
+            plain,
+            tags: description,
+            description,
+            parts_left: NESTED_PARTS_MAX,
+        }
+    }
+
+    #[inline(always)]
+    pub(super) fn tag(&mut self) -> Option<Tag> {
         Tag::from_repr(*self.tags.split_off_first()?)
     }
 
     #[inline(always)]
-    fn name(&mut self) -> Option<&'a [u8]> {
+    pub(super) fn name(&mut self) -> Option<&'a [u8]> {
         let number = take_number(&mut self.tags)?;
         match number % 2 {
             0 => self.tags.split_off(..number / 2),
@@ -80,14 +87,14 @@ impl<'a> Reader<'a> {
     }
 
     #[inline(always)]
-    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+    pub(super) fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
         let (taken, rest) = self.plain.split_first_chunk()?;
         self.plain = rest;
         Some(*taken)
     }
 
     #[inline(always)]
-    fn number(&mut self) -> Option<u128> {
+    pub(super) fn number(&mut self) -> Option<u128> {
         Some(match self.array()? {
             [small @ ..=250] => small.into(),
             [251] => u16::from_le_bytes(self.array()?).into(),
@@ -99,7 +106,13 @@ impl<'a> Reader<'a> {
     }
 
     #[inline(always)]
-    fn string(&mut self) -> Option<&'a [u8]> {
+    pub(super) fn character(&mut self) -> Option<&'a [u8]> {
+        let length = self.plain.first()?.leading_ones().max(1);
+        self.plain.split_off(..length as usize)
+    }
+
+    #[inline(always)]
+    pub(super) fn string(&mut self) -> Option<&'a [u8]> {
         let length = usize::try_from(self.number()?).ok()?;
         self.plain.split_off(..length)
     }
@@ -162,10 +175,7 @@ impl<'a> Reader<'a> {
     fn skip_content(&mut self, tag: Tag) -> Option<()> {
         match tag {
             Tag::Unit => Some(()),
-            Tag::Char => {
-                let length = self.plain.first()?.leading_ones().max(1);
-                self.plain.split_off(..length as usize).map(drop)
-            }
+            Tag::Char => self.character().map(drop),
             Tag::Some => {
                 self.array::<1>()?;
                 self.skip_nested()

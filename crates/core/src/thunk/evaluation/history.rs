@@ -100,7 +100,11 @@ impl Evaluation<'_> {
         let before = self.found_at(row);
         let is_rewrite = self.is_privileged && writer == Writer::Table;
         let is_unchanged = match (&before, after) {
-            (Some(before), Some(after)) => is_same_row(before, after) || is_rewrite && keeps_values(before, after),
+            (Some(before), Some(after)) => {
+                is_same_row(before, after)
+                    || before.len() != after.len() && codec::only_adds_nones(before, after)
+                    || is_rewrite && keeps_values(before, after)
+            }
             (None, None) => true,
             _ => false,
         };

@@ -122,6 +122,11 @@ impl Evaluation<'_> {
         Ok(is_kept)
     }
 
+    /// The keys of the last writes of work that is done [`tentatively`](Self::tentatively).
+    pub(crate) fn last_written(&self, writes: usize) -> impl Iterator<Item = &Key> {
+        self.undo[self.undo.len() - writes..].iter().map(|(key, _)| key)
+    }
+
     /// The value that this transaction has put at `key`.
     pub(crate) fn own_write(&self, key: &Key) -> Option<&Value> {
         self.writes.get(key)?.as_ref()

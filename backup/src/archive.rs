@@ -11,7 +11,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, parse_url_opts};
-use plimsoll_core::codec::{self, Decode, Encode, Kind};
+use plimsoll_core::codec::{self, Decode, DecodeError, Encode, Kind};
 use plimsoll_core::key::{Key, Value};
 use plimsoll_core::table::catalog::has_index_rules;
 use plimsoll_store::disk::FolderDisk;
@@ -273,11 +273,15 @@ impl Archive {
     }
 
     pub(crate) async fn read<T: Decode<()>>(&self, name: &str) -> Result<T, BackupError> {
+        self.read_with(name, decoded).await
+    }
+
+    pub(crate) async fn read_with<T>(&self, name: &str, decode: Decoder<T>) -> Result<T, BackupError> {
         let path = &self.path(name);
         let bytes = self
             .request(|| async move { self.store.get(path).await?.bytes().await })
             .await?;
-        codec::decode(Kind::Backup, &bytes).map_err(|error| BackupError::Damaged {
+        decode(bytes).map_err(|error| BackupError::Damaged {
             place: self.place(),
             object: name.to_owned(),
             error,
@@ -296,18 +300,26 @@ impl Archive {
     }
 
     /// Reads objects, several of them ahead.
-    pub(crate) fn read_all<T: Decode<()> + Send>(
+    pub(crate) fn read_all<T: Send + 'static>(
         &self,
         names: Vec<String>,
+        decode: Decoder<T>,
     ) -> impl futures_util::Stream<Item = Result<T, BackupError>> + Send + 'static {
         let archive = self.clone();
         futures_util::stream::iter(names)
             .map(move |name| {
                 let archive = archive.clone();
-                async move { archive.read(&name).await }
+                async move { archive.read_with(&name, decode).await }
             })
             .buffered(OBJECTS_AT_ONCE)
     }
+}
+
+/// Verifies and decodes the bytes of an object.
+type Decoder<T> = fn(Bytes) -> Result<T, DecodeError>;
+
+pub(crate) fn decoded<T: Decode<()>>(bytes: Bytes) -> Result<T, DecodeError> {
+    codec::decode(Kind::Backup, &bytes)
 }
 
 async fn on_disk<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> object_store::Result<T> {

@@ -51,6 +51,7 @@ mod base;
 mod changes;
 mod coverage;
 mod error;
+mod part;
 mod plan;
 mod progress;
 mod restore;

@@ -7,8 +7,9 @@ use plimsoll::time::{Hlc, Timestamp};
 use plimsoll_engine::executor::KeyChange;
 
 use crate::archive::{Archive, OBJECTS_AT_ONCE};
-use crate::coverage::{Coverage, Covered, Entries, span_of};
+use crate::coverage::{Coverage, Covered, span_of};
 use crate::error::BackupError;
+use crate::part::Part;
 
 impl Archive {
     /// Returns sound objects for a moment, and that moment. `interrupted` names the base and the
@@ -65,7 +66,7 @@ impl Archive {
         let read = |name: String| async move {
             match span_of(&name) {
                 Some(_) => self.read::<Vec<KeyChange>>(&name).await.map(|_| name),
-                None => self.read::<Entries>(&name).await.map(|_| name),
+                None => self.read_with(&name, Part::decode).await.map(|_| name),
             }
         };
         let mut sound = futures_util::stream::iter(names).map(read).buffered(OBJECTS_AT_ONCE);

@@ -1,7 +1,7 @@
 //! Restores a database from a backup.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::pin::Pin;
+use std::collections::BTreeMap;
+use std::pin::{Pin, pin};
 
 use futures_util::{Stream, TryStreamExt};
 use plimsoll::id::GroupId;
@@ -10,18 +10,17 @@ use plimsoll::runtime::Plimsoll;
 use plimsoll::time::Hlc;
 use plimsoll_core::codec::DecodeError;
 use plimsoll_core::table::own::{Findings, OwnTable};
+use plimsoll_core::thunk::administer::BatchWriter;
 use plimsoll_engine::executor::KeyChange;
 
-use crate::archive::Archive;
-use crate::coverage::{Base, Entries, bytes_of, name_of_changes, name_of_index, name_of_part};
+use crate::archive::{Archive, decoded};
+use crate::coverage::{Base, Span, bytes_of, name_of_changes, name_of_index, name_of_part};
 use crate::error::BackupError;
-use crate::target::{KEYS, RESTORING, Target, check_empty, interrupted_plan, refuse_earlier_ids};
+use crate::part::Part;
+use crate::target::{RESTORING, Target, check_empty, interrupted_plan, refuse_earlier_ids};
 use crate::tasks::Tasks;
 
-/// About how many bytes one transaction has at most.
-const BYTES: usize = 256 << 10;
-
-/// How many bytes are collected before they are written. Several changes of one key become one.
+/// How many bytes of changes are collected before they are written.
 const COLLECTED_BYTES: usize = 32 << 20;
 
 /// How many transactions are under way at the same time.
@@ -63,22 +62,13 @@ impl Archive {
         let (plan, at) = self.plan(interrupted.as_deref(), at).await?;
         refuse_earlier_ids(database).await?;
         let target = Target::begin(database, format!("{} {at}", plan.bases[0].begun)).await?;
-        let mut rows = Rows::new(&target);
-        let mut base = Reader::new(self, &plan.bases);
-        while let Some((key, value)) = base.next().await? {
-            rows.add(key, Some(value)).await?;
-        }
-        let changes = plan.changes.iter().copied().map(name_of_changes).collect();
-        let mut changes = std::pin::pin!(self.read_all::<Vec<KeyChange>>(changes));
-        while let Some(changes) = changes.try_next().await? {
-            for change in changes.into_iter().filter(|change| change.timestamp.hlc <= at) {
-                rows.add(change.key, change.value).await?;
-            }
-        }
-        rows.end().await?;
+        let mut batches = Batches::new(&target);
+        write_base(self, &plan.bases, &mut batches).await?;
+        write_changes(self, &plan.changes, at, &mut batches).await?;
+        let rows = batches.count;
         declare_tables(database).await;
-        target.clone().write(vec![(RESTORING.into(), None)]).await?;
-        Ok(Restored { at, rows: rows.count })
+        target.clone().end().await?;
+        Ok(Restored { at, rows })
     }
 }
 
@@ -98,142 +88,182 @@ async fn declare_tables(database: &Plimsoll) {
     }
 }
 
-/// Reads the entries of a base in the order of keys. The values of entries that have not changed
-/// come from earlier bases.
-struct Reader {
-    archive: Archive,
-    /// The base, and after it the earlier ones.
-    bases: Vec<Stored>,
+/// Writes the entries of the first base. The values of those that have not changed come from the
+/// earlier bases after it.
+async fn write_base(archive: &Archive, bases: &[Base], batches: &mut Batches<'_>) -> Result<(), BackupError> {
+    let mut base = Cursor::new(archive, &bases[0]);
+    let mut earlier = Vec::from_iter(bases[1..].iter().map(|base| Cursor::new(archive, base)));
+    let damaged = |reason| BackupError::Damaged {
+        place: archive.place(),
+        object: name_of_index(bases[0].begun),
+        error: DecodeError::Malformed {
+            expected: "base",
+            reason,
+        },
+    };
+    let mut last_key = None::<Vec<u8>>;
+    while base.has_entry() || base.read_part().await? {
+        let (key, mut value) = base.entry();
+        if last_key.as_deref() >= Some(key) {
+            return Err(damaged(format!("the key {} is out of order", Key::new(key))));
+        }
+        key.clone_into(last_key.get_or_insert_default());
+        if value.is_none() {
+            value = find(&mut earlier, key).await?;
+        }
+        if value.is_none() {
+            return Err(damaged(format!("no earlier backup has the value of {}", Key::new(key))));
+        }
+        if let Some(full) = batches.add(key, value) {
+            batches.submit(full).await?;
+        }
+        base.index += 1;
+    }
+    batches.end().await
 }
 
-/// The entries that one base has stored.
-struct Stored {
-    begun: Hlc,
-    parts: Pin<Box<dyn Stream<Item = Result<Entries, BackupError>> + Send>>,
-    next: VecDeque<(Key, Option<Value>)>,
+/// Moves these cursors on to `wanted`, until one has its value.
+async fn find<'a>(cursors: &'a mut [Cursor], wanted: &[u8]) -> Result<Option<&'a [u8]>, BackupError> {
+    for cursor in cursors {
+        if !cursor.seek(wanted).await? {
+            continue;
+        }
+        if let (_, Some(value)) = cursor.entry() {
+            return Ok(Some(value));
+        }
+    }
+    Ok(None)
 }
 
-impl Reader {
-    fn new(archive: &Archive, bases: &[Base]) -> Self {
-        let stored = |base: &Base| {
-            let names = (0..base.parts).map(|number| name_of_part(base.begun, number));
-            Stored {
-                begun: base.begun,
-                parts: Box::pin(archive.read_all(names.collect())),
-                next: VecDeque::new(),
+/// Writes the changes up to `at`. Several changes of one key become one, as far as memory allows.
+async fn write_changes(
+    archive: &Archive,
+    spans: &[Span],
+    at: Hlc,
+    batches: &mut Batches<'_>,
+) -> Result<(), BackupError> {
+    let names = spans.iter().copied().map(name_of_changes).collect();
+    let mut objects = pin!(archive.read_all(names, decoded::<Vec<KeyChange>>));
+    let (mut collected, mut bytes) = (BTreeMap::new(), 0);
+    while let Some(changes) = objects.try_next().await? {
+        for change in changes.into_iter().filter(|change| change.timestamp.hlc <= at) {
+            bytes += bytes_of(&change.key, change.value.as_ref());
+            collected.insert(change.key, change.value);
+            if bytes >= COLLECTED_BYTES {
+                batches.write_all(std::mem::take(&mut collected)).await?;
+                bytes = 0;
             }
-        };
+        }
+    }
+    batches.write_all(collected).await
+}
+
+/// A position among the entries that one base has stored.
+struct Cursor {
+    parts: Pin<Box<dyn Stream<Item = Result<Part, BackupError>> + Send>>,
+    part: Part,
+    index: usize,
+}
+
+impl Cursor {
+    fn new(archive: &Archive, base: &Base) -> Self {
+        let names = (0..base.parts).map(|number| name_of_part(base.begun, number));
         Self {
-            archive: archive.clone(),
-            bases: bases.iter().map(stored).collect(),
+            parts: Box::pin(archive.read_all(names.collect(), Part::decode)),
+            part: Part::default(),
+            index: 0,
         }
     }
 
-    async fn next(&mut self) -> Result<Option<(Key, Value)>, BackupError> {
-        let Some((key, mut value)) = self.bases[0].next().await? else {
-            return Ok(None);
-        };
-        for earlier in &mut self.bases[1..] {
-            if value.is_some() {
-                break;
+    fn has_entry(&self) -> bool {
+        self.index < self.part.count()
+    }
+
+    fn entry(&self) -> (&[u8], Option<&[u8]>) {
+        self.part.entry(self.index)
+    }
+
+    /// Goes to the first entry of the next part. Returns whether there is one.
+    async fn read_part(&mut self) -> Result<bool, BackupError> {
+        while let Some(part) = self.parts.try_next().await? {
+            self.part = part;
+            self.index = 0;
+            if self.has_entry() {
+                return Ok(true);
             }
-            value = earlier.find(&key).await?;
         }
-        let value = value.ok_or_else(|| BackupError::Damaged {
-            place: self.archive.place(),
-            object: name_of_index(self.bases[0].begun),
-            error: DecodeError::Malformed {
-                expected: "base",
-                reason: format!("no earlier backup has the value of {key}"),
-            },
-        })?;
-        Ok(Some((key, value)))
+        Ok(false)
+    }
+
+    /// Passes the keys below `wanted`. Returns whether it is then at that key.
+    async fn seek(&mut self, wanted: &[u8]) -> Result<bool, BackupError> {
+        while self.has_entry() || self.read_part().await? {
+            let (key, _) = self.entry();
+            if key >= wanted {
+                return Ok(key == wanted);
+            }
+            self.index += 1;
+        }
+        Ok(false)
     }
 }
 
-impl Stored {
-    async fn next(&mut self) -> Result<Option<(Key, Option<Value>)>, BackupError> {
-        while self.next.is_empty() {
-            match self.parts.try_next().await? {
-                Some(entries) => self.next = entries.into(),
-                None => return Ok(None),
-            }
-        }
-        Ok(self.next.pop_front())
-    }
-
-    /// Goes on to this key. Returns its value if this base has stored it.
-    async fn find(&mut self, wanted: &Key) -> Result<Option<Value>, BackupError> {
-        while let Some((key, value)) = self.next().await? {
-            if key >= *wanted {
-                return Ok(value.filter(|_| key == *wanted));
-            }
-        }
-        Ok(None)
-    }
-}
-
-/// Writes rows in transactions, several of them at the same time.
-struct Rows<'a> {
+/// Divides entries with ascending keys among transactions, several of which run at the same time.
+struct Batches<'a> {
     target: &'a Target,
-    /// What is written next: for each key its last value.
-    collected: BTreeMap<Key, Option<Value>>,
-    bytes: usize,
-    /// Transactions that write different keys.
+    /// Every group that owns one row of a transaction logs all of them, so each has its own.
+    open: BTreeMap<GroupId, BatchWriter>,
     transactions: Tasks,
     count: u64,
 }
 
-impl<'a> Rows<'a> {
+impl<'a> Batches<'a> {
     fn new(target: &'a Target) -> Self {
         Self {
             target,
-            collected: BTreeMap::new(),
-            bytes: 0,
+            open: BTreeMap::new(),
             transactions: Tasks::new(AT_ONCE),
             count: 0,
         }
     }
 
-    async fn add(&mut self, key: Key, value: Option<Value>) -> Result<(), BackupError> {
-        self.bytes += bytes_of(&key, value.as_ref());
-        self.collected.insert(key, value);
-        match self.bytes >= COLLECTED_BYTES {
-            true => self.write().await,
-            false => Ok(()),
+    /// Adds an entry. Returns the batch that had no room for it, which must be submitted.
+    fn add(&mut self, key: &[u8], value: Option<&[u8]>) -> Option<(GroupId, BatchWriter)> {
+        if key == RESTORING.as_bytes() {
+            // An import has run beside the backup. Its marker must not replace the fence.
+            return None;
         }
+        self.count += 1;
+        let owner = self.target.owner(key);
+        let batch = self.open.entry(owner).or_default();
+        if self.target.has_room(batch, key, value) {
+            batch.push(key, value);
+            return None;
+        }
+        let full = std::mem::take(batch);
+        batch.push(key, value);
+        Some((owner, full))
     }
 
-    /// Waits until everything is written.
+    async fn submit(&mut self, (owner, batch): (GroupId, BatchWriter)) -> Result<(), BackupError> {
+        let write = self.target.clone().write(owner, batch.finish());
+        self.transactions.add(write).await
+    }
+
+    /// Waits until all entries are written. Keys may then begin anew, and come again.
     async fn end(&mut self) -> Result<(), BackupError> {
-        self.write().await?;
+        for rest in std::mem::take(&mut self.open) {
+            self.submit(rest).await?;
+        }
         self.transactions.end().await
     }
 
-    /// Begins to write what was collected. Earlier values of the same keys must be written before.
-    async fn write(&mut self) -> Result<(), BackupError> {
-        self.transactions.end().await?;
-        self.bytes = 0;
-        // Every group that owns one row of a transaction logs all of them, so each has its own.
-        let mut batches = BTreeMap::<GroupId, (Vec<_>, usize)>::new();
-        for (key, value) in std::mem::take(&mut self.collected) {
-            self.count += 1;
-            let size = bytes_of(&key, value.as_ref());
-            let (next, bytes) = batches.entry(self.target.owner(&key)).or_default();
-            if !next.is_empty() && (next.len() >= KEYS || *bytes + size > BYTES) {
-                self.submit(std::mem::take(next)).await?;
-                *bytes = 0;
+    async fn write_all(&mut self, entries: BTreeMap<Key, Option<Value>>) -> Result<(), BackupError> {
+        for (key, value) in entries {
+            if let Some(full) = self.add(key.as_bytes(), value.as_ref().map(Value::as_bytes)) {
+                self.submit(full).await?;
             }
-            *bytes += size;
-            next.push((key, value));
         }
-        for (rest, _) in batches.into_values() {
-            self.submit(rest).await?;
-        }
-        Ok(())
-    }
-
-    async fn submit(&mut self, rows: Vec<(Key, Option<Value>)>) -> Result<(), BackupError> {
-        self.transactions.add(self.target.clone().write(rows)).await
+        self.end().await
     }
 }

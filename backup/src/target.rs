@@ -6,7 +6,7 @@ use plimsoll::id::{GroupId, TransactionId};
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::runtime::{Plimsoll, SubmitError};
 use plimsoll::transaction::Abort;
-use plimsoll_core::thunk::administer::Administer;
+use plimsoll_core::thunk::administer::{Administer, BatchWriter, SortedBatch};
 use plimsoll_core::thunk::restore::{Erase, FENCED};
 use plimsoll_core::thunk::{Restoring, Thunk};
 use plimsoll_engine::engine::restores::IMPORTING;
@@ -17,8 +17,12 @@ use crate::error::BackupError;
 /// The key that a database has while it is being restored. Its value ends with the base and the
 /// moment.
 pub(crate) const RESTORING: &str = Restoring::UNFINISHED;
-/// How many keys one transaction has at most.
-pub(crate) const KEYS: usize = 500;
+/// How many keys one transaction has at most. It has fewer if their record lists them, as with
+/// groups, and of the schedule, where one key leads to several writes.
+const KEYS_MAX: usize = 2_000;
+const COSTLY_KEYS_MAX: usize = 500;
+/// How many bytes of keys and values one transaction has at most, unless it has only one.
+const BYTES_MAX: usize = 256 << 10;
 /// How many times a transaction that was refused for now is submitted again, and the pause between.
 const ATTEMPTS: u32 = 100;
 const PAUSE: Duration = Duration::from_millis(100);
@@ -30,6 +34,8 @@ pub(crate) struct Target {
     database: Plimsoll,
     /// The value of the marker. Only transactions that name it may write.
     fence: Value,
+    /// Whether the cluster's level allows sorted batches.
+    takes_sorted: bool,
 }
 
 impl Target {
@@ -39,30 +45,62 @@ impl Target {
         let fence = Value::new(format!("{FENCED}{} {plan}", database.next_id()));
         submit_fenced(database, database.next_id(), &Administer::Fence(fence.clone())).await?;
         submit_fenced(database, database.next_id(), &Erase(fence.clone())).await?;
-        let database = database.clone();
-        Ok(Self { database, fence })
+        Ok(Self {
+            database: database.clone(),
+            fence,
+            takes_sorted: database.has_reached(Administer::SORTED_FROM).await,
+        })
     }
 
     /// The group that owns `key`, or the first one unless the database is a cluster with groups.
-    pub(crate) fn owner(&self, key: &Key) -> GroupId {
+    pub(crate) fn owner(&self, key: &[u8]) -> GroupId {
         let layout = self.database.layout();
-        layout.map_or(GroupId::FIRST, |layout| layout.map().owner(key))
+        layout.map_or(GroupId::FIRST, |layout| layout.map().owner(&Key::new(key)))
     }
 
-    /// A new id whose outcome the group of the first row keeps.
-    fn id_beside(&self, rows: &[(Key, Option<Value>)]) -> TransactionId {
-        let id = self.database.next_id();
-        match self.database.layout().zip(rows.first()) {
-            Some((layout, (key, _))) => layout.id_at_home(id, layout.map().owner(key)),
-            None => id,
+    /// Whether one transaction can write this entry together with those of `batch`.
+    pub(crate) fn has_room(&self, batch: &BatchWriter, key: &[u8], value: Option<&[u8]>) -> bool {
+        if batch.count() == 0 {
+            return true;
         }
+        let is_costly = || key.starts_with(OWN.as_bytes()) || self.database.layout().is_some();
+        let has_place = batch.count() < COSTLY_KEYS_MAX || batch.count() < KEYS_MAX && !is_costly();
+        has_place && batch.bytes() + key.len() + value.map_or(0, <[u8]>::len) <= BYTES_MAX
     }
 
-    /// Writes rows, and submits the transactions until they are known to have taken effect.
-    pub(crate) async fn write(self, rows: Vec<(Key, Option<Value>)>) -> Result<(), BackupError> {
-        let id = self.id_beside(&rows);
-        submit_fenced(&self.database, id, &Administer::Restore(self.fence, rows)).await
+    /// Writes rows of the group `owner`, and submits the transaction until it is known to have taken
+    /// effect.
+    pub(crate) async fn write(self, owner: GroupId, batch: SortedBatch) -> Result<(), BackupError> {
+        let mut id = self.database.next_id();
+        if let Some(layout) = self.database.layout() {
+            // No other group need take part if this one keeps the outcome.
+            id = layout.id_at_home(id, owner);
+        }
+        let restore = if self.takes_sorted {
+            Administer::RestoreSorted(self.fence, batch)
+        } else {
+            Administer::Restore(self.fence, entries_of(&batch))
+        };
+        submit_fenced(&self.database, id, &restore).await
     }
+
+    /// Removes the marker.
+    pub(crate) async fn end(self) -> Result<(), BackupError> {
+        let mut batch = BatchWriter::default();
+        batch.push(RESTORING.as_bytes(), None);
+        let owner = self.owner(RESTORING.as_bytes());
+        self.write(owner, batch.finish()).await
+    }
+}
+
+fn entries_of(batch: &SortedBatch) -> Vec<(Key, Option<Value>)> {
+    let mut entries = Vec::new();
+    let read = batch.for_each(|key, value| {
+        entries.push((key.clone(), value));
+        Ok(())
+    });
+    read.expect("the keys of a base and of collected changes ascend");
+    entries
 }
 
 /// The base and the moment of the restore that was interrupted in this database, if there is one.
@@ -127,4 +165,28 @@ async fn submit_surely(database: &Plimsoll, id: TransactionId, thunk: &impl Thun
         }
     }
     unreachable!("the last attempt ends it")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_batch_has_the_same_effect_at_every_level() {
+        for takes_sorted in [false, true] {
+            let database = Plimsoll::builder().in_memory().open().await.unwrap();
+            let mut target = Target::begin(&database, String::new()).await.unwrap();
+            assert!(target.takes_sorted);
+            target.takes_sorted = takes_sorted;
+            for first in [Some(&b"one"[..]), None] {
+                let mut batch = BatchWriter::default();
+                batch.push(b"a", first);
+                batch.push(b"ab", Some(b"none"));
+                target.clone().write(GroupId::FIRST, batch.finish()).await.unwrap();
+            }
+            target.end().await.unwrap();
+            let found = database.scan(KeyRange::from(Key::default()), 9).await.unwrap();
+            assert_eq!(found, [(Key::from("ab"), Value::from("none"))]);
+        }
+    }
 }

@@ -9,8 +9,9 @@ use plimsoll::time::{Hlc, Timestamp};
 use plimsoll_engine::executor::KeyChange;
 
 use crate::archive::{Archive, OBJECTS_AT_ONCE};
-use crate::coverage::{Coverage, Covered, Entries, base_of, span_of};
+use crate::coverage::{Coverage, Covered, base_of, span_of};
 use crate::error::BackupError;
+use crate::part::Part;
 
 /// What an archive holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -159,7 +160,7 @@ impl Archive {
         let check = |name: String| async move {
             let read = match (base_of(&name), span_of(&name)) {
                 (Some((_, "index")), _) | (None, None) => Ok(()),
-                (Some(_), _) => self.read::<Entries>(&name).await.map(drop),
+                (Some(_), _) => self.read_with(&name, Part::decode).await.map(drop),
                 (_, Some(_)) => self.read::<Vec<KeyChange>>(&name).await.map(drop),
             };
             match read {

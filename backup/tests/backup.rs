@@ -25,7 +25,7 @@ use plimsoll::runtime::{SubmitError, Watch, WatchError};
 use plimsoll::time::{Hlc, Timestamp};
 use plimsoll::transaction::Abort;
 use plimsoll_backup::{Archive, Backup, BackupError, Keep};
-use plimsoll_core::thunk::administer::Administer;
+use plimsoll_core::thunk::administer::{Administer, BatchWriter, SortedBatch};
 use plimsoll_core::thunk::restore::{Erase, FENCED};
 use plimsoll_core::thunk::{Delete, Increment, Put, Resolution, Restoring};
 use tokio::time::{sleep, timeout};
@@ -322,6 +322,8 @@ async fn an_interrupted_restore_keeps_clients_out_until_another_has_started_over
         archive.restore(&again, None).await.unwrap();
         // The first restore only seemed dead.
         again.submit(&load).await.unwrap_err();
+        let sorted = Administer::RestoreSorted(fence.clone(), SortedBatch::of(&[("left".into(), "over".into())]));
+        again.submit(&sorted).await.unwrap_err();
         again.submit(&Erase(fence.clone())).await.unwrap_err();
         again.submit(&Administer::Fence(fence)).await.unwrap_err();
         assert!(state(&again).await == state(&shop).await);
@@ -409,6 +411,60 @@ async fn a_backup_takes_a_database_to_other_groups() {
     archive.restore(&again, None).await.unwrap();
     assert!(state(&shop).await.len() > 50);
     assert_eq!(state(&again).await, state(&shop).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_batches_of_an_incremental_base_are_restored_with_the_values_of_the_earlier_one() {
+    let (shop, (_, archive), again) = (database().await, memory(), database().await);
+    for (step, text) in [(1, "first"), (3, "second")] {
+        let entry = |number| (key(number), Value::new(format!("{number} is of the {text} backup")));
+        let entries = (0..4_500).step_by(step).map(entry).collect();
+        shop.submit(&Put { entries }).await.unwrap();
+        let keys = vec![key(step as u64), key(1_000 + step as u64)];
+        shop.submit(&Delete { keys }).await.unwrap();
+        archive.backup(&shop).await.unwrap();
+    }
+    archive.restore(&again, None).await.unwrap();
+    assert!(state(&shop).await.len() > 4_000);
+    assert!(state(&again).await == state(&shop).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_marker_of_an_import_beside_a_backup_does_not_end_its_restore() {
+    let (shop, (_, archive), again) = (database().await, memory(), database().await);
+    let import = async {
+        for marker in [Some("import".into()), None] {
+            let mark = Administer::Load(vec![(Restoring::UNFINISHED.into(), marker)]);
+            shop.submit(&mark).await.unwrap();
+            write(&shop, &mut 1, 3).await;
+        }
+    };
+    archive.backup(&shop).await.unwrap();
+    archive.backup_until(&shop, import).await.unwrap();
+    archive.restore(&again, None).await.unwrap();
+    assert!(state(&again).await == state(&shop).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sorted_batch_with_a_bad_entry_writes_nothing() {
+    let database = database().await;
+    let (long_key, long_value) = (vec![b'k'; 5_000], vec![0; VALUE_BYTES_MAX + 1]);
+    for (key, value, told) in [
+        (&b"a"[..], &b""[..], "not above the one before"),
+        (Restoring::UNFINISHED.as_bytes(), b"1", "belongs to Plimsoll"),
+        (b"~plimsoll.jobs\0", b"", "belongs to Plimsoll"),
+        (b"\xff\xffx", b"", "reserved for Plimsoll"),
+        (&long_key, b"", "a key that thunk"),
+        (b"c", &long_value, "the value for"),
+    ] {
+        let mut batch = BatchWriter::default();
+        batch.push(b"b", Some(b"good"));
+        batch.push(key, Some(value));
+        let error = database.submit(&Administer::LoadSorted(batch.finish())).await;
+        let error = error.unwrap_err().to_string();
+        assert!(error.contains(told), "{error}");
+    }
+    assert!(state(&database).await.is_empty());
 }
 
 /// Flips a bit of the first object whose name ends like this.

@@ -12,6 +12,7 @@ use plimsoll::id::NodeId;
 use plimsoll::net::Caller;
 use plimsoll::prelude::*;
 use plimsoll::runtime::{NodeBuilder, OpenError};
+use plimsoll_core::thunk::administer::{Administer, SortedBatch};
 use plimsoll_core::thunk::{Level, Registry, registry_at};
 use plimsoll_engine::replica::Genesis;
 use plimsoll_store::disk::FolderDisk;
@@ -130,6 +131,11 @@ async fn upgrade(groups: u32) {
     let mut nodes = three(&cluster, |node| staying(node).thunk::<Pay>()).await;
     pay_thousand(&nodes[0]).await;
 
+    let sorted = Administer::LoadSorted(SortedBatch::of(&[("key".into(), "value".into())]));
+    assert!(!nodes[0].has_reached(Administer::SORTED_FROM).await);
+    let error = nodes[0].submit(&sorted).await.unwrap_err().to_string();
+    assert!(error.contains("needs level 7"), "{error}");
+
     let mut earlier = None;
     for number in 1..=3 {
         assert_eq!(level(&nodes[0]).await, Level::FLOOR);
@@ -146,6 +152,8 @@ async fn upgrade(groups: u32) {
     }
     assert_is_told_to_upgrade(Ok(earlier.unwrap())).await;
     assert_eq!(balance(&nodes[0]).await, Some(4000));
+    assert!(nodes[0].has_reached(Administer::SORTED_FROM).await);
+    assert_eq!(nodes[0].submit(&sorted).await.unwrap().output, 1);
     nodes.remove(0).shutdown().await;
     assert_eq!(format_of(&folder(&cluster, 1)), OF_LEVEL_7);
     drop(nodes);

@@ -4,7 +4,7 @@ use plimsoll::action::{ACTIONS, Action, ActionError, Failed, Run, action};
 use plimsoll::prelude::*;
 use plimsoll::role::Client;
 use plimsoll::schedule::{FAILURES, JOBS, JobId};
-use plimsoll_core::thunk::administer::Administer;
+use plimsoll_core::thunk::administer::{Administer, SortedBatch};
 
 use super::{HOUR, STRICT, all, also_with_groups, builder, until};
 
@@ -98,7 +98,10 @@ async fn a_client_replaces_and_cancels_only_its_own_jobs_and_makes_up_none() {
     let mut worker: Client = "worker".parse().unwrap();
     worker.scope.keys.push("~plimsoll.".into());
     let load = Administer::Load(vec![(JobId::named("other").job_key(), None)]);
-    database.limited_to(worker).submit(&load).await.unwrap_err();
+    let worker = database.limited_to(worker);
+    worker.submit(&load).await.unwrap_err();
+    let error = worker.submit(&Administer::LoadSorted(SortedBatch::of(&[]))).await;
+    assert!(error.unwrap_err().to_string().contains("a scope of keys"));
     assert_eq!(all(&database, JOBS).await.len(), 1);
 }
 

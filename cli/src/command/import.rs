@@ -13,7 +13,7 @@ use plimsoll::key::{Key, Value};
 use plimsoll::runtime::ReadError;
 use plimsoll::{Plimsoll, Refusal};
 use plimsoll_core::key::history::row_in;
-use plimsoll_core::thunk::administer::Administer;
+use plimsoll_core::thunk::administer::{Administer, SortedBatch};
 use plimsoll_core::thunk::protected::is_protected;
 use plimsoll_core::thunk::{Put, Restoring};
 use plimsoll_engine::engine::restores::IMPORTING;
@@ -32,7 +32,7 @@ use crate::ask::contents::{count_keys, everything};
 use crate::ask::input::Input;
 
 const ABOUT: &str = "\
-The input has the format of `plimsoll export`. Up to 100 lines are written per transaction, and
+The input has the format of `plimsoll export`. Up to 1,000 lines are written per transaction, and
 several transactions run concurrently, so a key that appears twice may get either value. At a bad
 line the import stops, after writing all rows above it. If the import is interrupted, run it again.
 
@@ -165,6 +165,7 @@ impl ImportArguments {
     ) -> Result<Answer, Failure> {
         let histories = Histories::read(database, is_export).await;
         let histories = histories.map_err(|error| Failure::Failed(error.to_string()))?;
+        let takes_sorted = database.has_reached(Administer::SORTED_FROM).await;
         // The entries of histories are too many to keep until the end.
         let comes_last = |key: &Key| is_protected(key) && row_in(key).is_none();
         let mut tally = Tally::default();
@@ -184,7 +185,8 @@ impl ImportArguments {
                             Ok(of_tables) => {
                                 let (database, histories) = (database.clone(), histories.clone());
                                 under_way.spawn(async move {
-                                    (count, write(&database, &histories, entries, of_tables).await.err())
+                                    let written = write(&database, &histories, entries, of_tables, takes_sorted);
+                                    (count, written.await.err())
                                 });
                             }
                             Err(why) => (is_reading, problem) = (false, Some(why)),
@@ -243,17 +245,29 @@ async fn may_have_data(database: &Plimsoll) -> Result<bool, Failure> {
 }
 
 /// Writes one batch. Only privileged code may write the keys of indexed tables.
-async fn write(database: &Plimsoll, histories: &Histories, entries: Batch, of_tables: Batch) -> Result<(), String> {
+async fn write(
+    database: &Plimsoll,
+    histories: &Histories,
+    entries: Batch,
+    of_tables: Batch,
+    takes_sorted: bool,
+) -> Result<(), String> {
     let entries = histories.load(database, entries).await?;
     let of_tables = histories.load(database, of_tables).await?;
     if !entries.is_empty() {
         let put = database.submit(&Put { entries }).await;
         put.map_err(|error| error.to_string())?;
     }
-    if !of_tables.is_empty() {
-        load(database, of_tables).await?;
+    if of_tables.is_empty() {
+        return Ok(());
     }
-    Ok(())
+    if !takes_sorted {
+        return load(database, of_tables).await;
+    }
+    let loaded = database
+        .submit(&Administer::LoadSorted(SortedBatch::of(&of_tables)))
+        .await;
+    loaded.map(drop).map_err(|error| error.to_string())
 }
 
 async fn load(database: &Plimsoll, entries: Batch) -> Result<(), String> {

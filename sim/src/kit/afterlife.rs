@@ -8,7 +8,7 @@ use plimsoll::groups::GroupMap;
 use plimsoll::key::{Key, Value};
 use plimsoll::time::Timestamp;
 use plimsoll_core::key::history;
-use plimsoll_core::thunk::administer::Administer;
+use plimsoll_core::thunk::administer::{Administer, SortedBatch};
 use plimsoll_core::thunk::protected::is_protected;
 use plimsoll_core::thunk::{Registry, Restoring};
 use plimsoll_engine::engine::restores::IMPORTING;
@@ -80,7 +80,7 @@ pub(super) fn backups(replay: &Replay<'_>, outcomes: &Outcomes) -> Vec<Entries> 
 }
 
 /// The transactions that load a backup. Jobs and actions wait until the last of them.
-pub(super) fn restore(backup: &Entries) -> Vec<Drawn> {
+pub(super) fn restore(backup: &Entries, scenario: &Scenario) -> Vec<Drawn> {
     let marker = |value: Option<Value>| vec![(Key::from(Restoring::UNFINISHED), value)];
     // The backup has the history of its rows, to which loading them must add nothing.
     let has_history = backup.keys().any(history::contains);
@@ -88,10 +88,16 @@ pub(super) fn restore(backup: &Entries) -> Vec<Drawn> {
         .iter()
         .map(|(key, row)| (key.clone(), row.value.clone()))
         .partition(|(key, _)| history::contains(key) || has_history && !is_protected(key));
+    let takes_sorted = !scenario.features.upgrade && scenario.world.first_level.is_none();
+    let (sorted, others): (Vec<_>, Vec<_>) = others
+        .into_iter()
+        .partition(|(key, _)| takes_sorted && !is_protected(key));
     let others = Vec::from_iter(others.into_iter().map(|(key, value)| (key, Some(value))));
     let mut steps = vec![Administer::Load(marker(Some(IMPORTING.into())))];
     let chunks = with_history.chunks(ROWS_AT_ONCE);
     steps.extend(chunks.map(|rows| Administer::LoadHistory(rows.to_vec())));
+    let batches = sorted.chunks(ROWS_AT_ONCE).map(SortedBatch::of);
+    steps.extend(batches.map(Administer::LoadSorted));
     steps.extend(others.chunks(ROWS_AT_ONCE).map(|rows| Administer::Load(rows.to_vec())));
     steps.push(Administer::Load(marker(None)));
     Vec::from_iter(steps.iter().map(drawn))

@@ -193,7 +193,7 @@ impl Kit {
             // upkeep, and an embedded database declares its tables whenever it opens.
             Some(Data::Rebuilt(_)) if self.has_builds() => Vec::new(),
             Some(Data::Rebuilt(_)) => tables.collect(),
-            Some(Data::Backup(rows)) => tables.chain(restore(rows)).collect(),
+            Some(Data::Backup(rows)) => tables.chain(restore(rows, scenario)).collect(),
         };
         let mut setup = Vec::from_iter(steps.into_iter().map(|drawn| drawn.with_terms(&registries[0])));
         // A switch declares the tables.

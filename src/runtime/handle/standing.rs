@@ -13,6 +13,7 @@ use super::shared::check_runtime;
 use crate::net::Address;
 use crate::runtime::mail::calls::{Calls, NotTaken};
 use plimsoll_core::id::{Epoch, NodeId, TransactionId};
+use plimsoll_core::thunk::Level;
 use plimsoll_engine::engine::{Answer, Call, CodeStatus, Health, ReplicaStatus};
 use plimsoll_protocol::{Refusal, Reply, Trace};
 
@@ -186,15 +187,29 @@ impl Plimsoll {
     }
 }
 
+fn code_in(answer: Answer) -> Option<CodeStatus> {
+    match answer {
+        Answer::Code(code) => Some(*code),
+        _ => None,
+    }
+}
+
 #[doc(hidden)]
 impl Plimsoll {
     /// The same for some of the replicas, so that the call need not wait for those that are down.
     pub async fn code_of(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeMap<NodeId, CodeStatus> {
-        let code = |answer| match answer {
-            Answer::Code(code) => Some(*code),
-            _ => None,
-        };
-        self.ask_some(nodes, || Call::Code, code).await
+        self.ask_some(nodes, || Call::Code, code_in).await
+    }
+
+    /// Whether the first replica that answers knows that the cluster has reached this level.
+    pub async fn has_reached(&self, level: Level) -> bool {
+        let mut answers = self.ask_each(|| Call::Code, code_in);
+        while let Some((_, answer)) = answers.next().await {
+            if let Ok(code) = answer {
+                return code.level >= level;
+            }
+        }
+        false
     }
 
     /// Returns what these replicas know of their disks, memory and links. Those that do not answer

@@ -14,8 +14,9 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 use crate::ask::input::Input;
 use crate::command::export::Row;
 
-/// How much one transaction writes.
-const ROWS_MAX: usize = 100;
+/// How much one transaction writes. With groups it has fewer rows, since each group has a batch.
+const ROWS_MAX: usize = 1_000;
+const ROWS_OF_GROUP_MAX: usize = 100;
 const BYTES_MAX: usize = 256 << 10;
 
 /// The rows of one transaction.
@@ -79,6 +80,11 @@ struct Reader {
 impl Reader {
     fn run(self, source: impl Read) -> Option<()> {
         let mut open = BTreeMap::<GroupId, (Batch, usize)>::new();
+        let rows_max = if self.map.is_some() {
+            ROWS_OF_GROUP_MAX
+        } else {
+            ROWS_MAX
+        };
         let mut problem = None;
         let mut is_empty = true;
         // Several exports may have been joined, or their lines sorted.
@@ -101,7 +107,7 @@ impl Reader {
             let (batch, bytes) = open.entry(owner).or_default();
             *bytes += row.key.as_bytes().len() + row.value.as_bytes().len();
             batch.push((row.key, row.value));
-            if batch.len() >= ROWS_MAX || *bytes >= BYTES_MAX {
+            if batch.len() >= rows_max || *bytes >= BYTES_MAX {
                 self.batches.blocking_send(Ok(open.remove(&owner)?.0)).ok()?;
             }
         }

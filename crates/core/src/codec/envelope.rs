@@ -195,6 +195,12 @@ pub fn encode_in_version<T: Encode + ?Sized>(
 /// Returns the first fault in the bytes. The checks come in this order: version, length of the
 /// header, kind, bound, length, checksum, claims, payload.
 pub fn decode<T: Decode<()>>(kind: Kind, bytes: &[u8]) -> Result<T, DecodeError> {
+    decode_plain(verified_payload(kind, bytes)?)
+}
+
+/// The payload of an envelope that is whole and has its checksum.
+#[inline]
+pub(super) fn verified_payload(kind: Kind, bytes: &[u8]) -> Result<&[u8], DecodeError> {
     let header = Header::read(kind, bytes)?;
     let payload = &bytes[HEADER_BYTES..];
     if payload.len() < header.payload_bytes() {
@@ -215,7 +221,7 @@ pub fn decode<T: Decode<()>>(kind: Kind, bytes: &[u8]) -> Result<T, DecodeError>
             computed,
         });
     }
-    decode_plain(payload)
+    Ok(payload)
 }
 
 /// The checksum of a header's first bytes and a payload.

@@ -38,7 +38,7 @@ pub fn marking(thunk: &ThunkId, arguments: &Value) -> Option<Marking> {
         Restoring::NAME => Some(Marking::Unguarded),
         Erase::NAME => Some(Marking::Guarded),
         Administer::NAME => match decode_value(arguments).ok()? {
-            Administer::Fence(_) | Administer::Restore(..) => Some(Marking::Guarded),
+            Administer::Fence(_) | Administer::Restore(..) | Administer::RestoreSorted(..) => Some(Marking::Guarded),
             Administer::Load(entries) => entries
                 .iter()
                 .filter(|(key, _)| key.as_bytes() == Restoring::UNFINISHED.as_bytes())

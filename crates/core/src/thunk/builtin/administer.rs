@@ -3,13 +3,15 @@
 use serde::{Deserialize, Serialize};
 
 use super::restore;
+pub use super::sorted::{BatchWriter, SortedBatch};
 use crate::codec::{annex_at, decode_value};
 use crate::key::{Key, Value, history};
 use crate::record::Rules;
 use crate::table::{catalog, name_in, removal};
 use crate::thunk::action_queue::ActionId;
 use crate::thunk::job::{self, JobId};
-use crate::thunk::{Evaluation, Thunk};
+use crate::thunk::protected::is_protected;
+use crate::thunk::{Evaluation, Level, Thunk};
 use crate::transaction::{Abort, ThunkId};
 
 /// It returns how many jobs or keys it has changed.
@@ -33,6 +35,27 @@ pub enum Administer {
     /// Writes the history in an export, and the rows of tables that have one. From level 7, and a
     /// client must be an administrator.
     LoadHistory(Vec<(Key, Value)>),
+    /// Like `Load`, but for no protected keys. From [`Administer::SORTED_FROM`].
+    LoadSorted(SortedBatch),
+    /// Like `Restore`, from the same level.
+    RestoreSorted(Value, SortedBatch),
+}
+
+impl Administer {
+    /// The first level at which batches may be sorted ones.
+    pub const SORTED_FROM: Level = Level::new(7);
+
+    /// Whether it writes keys and values that its caller has chosen.
+    fn loads(&self) -> bool {
+        self.is_of_level_7() || matches!(self, Self::Load(_) | Self::Restore(..))
+    }
+
+    fn is_of_level_7(&self) -> bool {
+        matches!(
+            self,
+            Self::LoadHistory(_) | Self::LoadSorted(_) | Self::RestoreSorted(..)
+        )
+    }
 }
 
 impl Thunk for Administer {
@@ -42,18 +65,18 @@ impl Thunk for Administer {
     type Output = u64;
 
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<u64, Abort> {
-        if matches!(self, Self::LoadHistory(_)) && evaluation.rules < Rules::Level7 {
+        if self.is_of_level_7() && evaluation.rules < Rules::Level7 {
             // A node of the release before cannot decode these arguments, and aborts in this way.
-            let why = "a history needs level 7; finish the upgrade of all members first";
+            let why = "a history or a sorted batch needs level 7; finish the upgrade of all members first";
             return Err(Abort::Malformed(why.to_owned()));
         }
         evaluation.check_open("changes the catalog or the schedule")?;
-        if evaluation.is_confined() && matches!(self, Self::Load(_) | Self::Restore(..) | Self::LoadHistory(_)) {
+        if evaluation.is_confined() && self.loads() {
             // It could make up a job, which would run outside its scope.
             let why = "a client with a scope of keys cannot load the catalog or the schedule";
             return Err(Abort::Refused(why.to_owned()));
         }
-        if let Self::Restore(fence, _) = self {
+        if let Self::Restore(fence, _) | Self::RestoreSorted(fence, _) = self {
             restore::check_holds(evaluation, fence)?;
         }
         match self {
@@ -63,14 +86,25 @@ impl Thunk for Administer {
                     let why = "the input has a history of rows, which only the `import` of an administrator writes";
                     return Err(Abort::Refused(why.to_owned()));
                 }
-                load(evaluation, key, value.as_ref()).map(|()| true)
+                load(evaluation, key, value.clone()).map(|()| true)
+            }),
+            Self::LoadSorted(batch) => batch.for_each(|key, value| {
+                if is_protected(key) {
+                    // Admission does not look into the batch, for the marker or for a history.
+                    let why = format!("a sorted batch has the key {key}, which belongs to Plimsoll");
+                    return Err(Abort::Refused(why));
+                }
+                evaluation.write_own(key, value)
             }),
             // The backup has the entries of its rows.
             Self::Restore(_, entries) => evaluation.without_history(|evaluation| {
                 count(entries, |(key, value)| {
-                    load(evaluation, key, value.as_ref()).map(|()| true)
+                    load(evaluation, key, value.clone()).map(|()| true)
                 })
             }),
+            Self::RestoreSorted(_, batch) => {
+                evaluation.without_history(|evaluation| batch.for_each(|key, value| load(evaluation, key, value)))
+            }
             Self::LoadHistory(entries) => count(entries, |(key, value)| {
                 evaluation.import_with_history(key, value).map(|()| true)
             }),
@@ -92,10 +126,13 @@ fn count<T>(all: &[T], mut change: impl FnMut(&T) -> Result<bool, Abort>) -> Res
     all.iter().map(|one| change(one).map(u64::from)).sum()
 }
 
-fn load(evaluation: &mut Evaluation<'_>, key: &Key, value: Option<&Value>) -> Result<(), Abort> {
+fn load(evaluation: &mut Evaluation<'_>, key: &Key, value: Option<Value>) -> Result<(), Abort> {
+    if !is_protected(key) {
+        return evaluation.write_own(key, value);
+    }
     if evaluation.has_actions() {
         if let Some(id) = ActionId::of_row_key(key)
-            && let Ok(action) = value.map(decode_value).transpose()
+            && let Ok(action) = value.as_ref().map(decode_value).transpose()
         {
             return evaluation.set_action(id, action.as_ref());
         } else if evaluation.is_derived_from_actions(key) {
@@ -103,14 +140,14 @@ fn load(evaluation: &mut Evaluation<'_>, key: &Key, value: Option<&Value>) -> Re
         }
     }
     if let Some(id) = JobId::of_job_key(key)
-        && let Ok(job) = value.map(decode_value).transpose()
+        && let Ok(job) = value.as_ref().map(decode_value).transpose()
     {
         return evaluation.set_job(id, job);
     }
     if job::is_derived(key) {
         return Ok(());
     }
-    evaluation.write_own(key, value.cloned())
+    evaluation.write_own(key, value)
 }
 
 fn delete_row(evaluation: &mut Evaluation<'_>, row: &Key) -> Result<bool, Abort> {

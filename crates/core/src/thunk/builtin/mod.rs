@@ -19,6 +19,7 @@ mod orders;
 mod plain;
 mod refuse;
 pub mod restore;
+mod sorted;
 mod write;
 
 pub use conditional::{CompareAndSet, PutIfAbsent};

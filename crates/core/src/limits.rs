@@ -63,7 +63,8 @@ pub const RECORD_BYTE_COST: u64 = 16;
 
 /// What one client's costly transactions may cost each second at one node, while others wait for
 /// evaluation as well. It is a tenth of what a processor of today evaluates. A client that asks
-/// three nodes has three such shares. Beyond: its next costly transaction waits for admission.
+/// three nodes has three such shares. Beyond: its next costly transaction waits for admission,
+/// unless the worker is idle for half of the time.
 pub const CLIENT_COST_PER_SECOND: u64 = 64 << 20;
 
 /// What the costly transactions of one client that are under way at one node may cost together,

@@ -488,6 +488,8 @@ impl<C: Caller> Engine<C> {
                 break;
             }
         }
+        let is_busy = self.evaluation.watchdog.has_batches();
+        self.callers.gate.set_worker_busy(is_busy, now);
         let resources = &mut self.admission.resources;
         resources.on_evaluated(&mut self.cx, &self.callers.gate, now, step.effects);
     }
@@ -649,6 +651,9 @@ impl<C: Caller> Engine<C> {
                     let task = Task::from(task);
                     if let Task::Evaluate { batch, .. } = &task {
                         self.code.on_batch(batch, now);
+                        if !batch.records.is_empty() {
+                            self.callers.gate.set_worker_busy(true, now);
+                        }
                     } else if let Task::Receive(_, given) = &task {
                         self.admission.claiming.fetching.on_received(cx, given, now);
                     } else if let Task::ServeChunk { to, request, .. } = &task {

@@ -222,6 +222,8 @@ fn what_evaluation_has_cost_is_charged_to_the_client_and_to_nobody_else() {
         replica.step([Input::Call(caller, submission(transaction, ticket))]);
         replica.pass(100);
         assert!(matches!(replica.answers.last(), Some((last, Answer::Settled(..))) if *last == caller));
+        // An idle worker would forgive the debt.
+        replica.gate.set_worker_busy(true, Monotonic(0));
         let next = enter(&replica).unwrap();
         assert_eq!(enter(&replica).is_err(), is_costly, "the one behind {next:?}");
     }

@@ -76,6 +76,11 @@ impl Watchdog {
         self.out.pop_front_if(|upto| evaluated.ends(*upto));
     }
 
+    /// Whether the worker has a batch of any group.
+    pub(crate) fn has_batches(&self) -> bool {
+        self.pipeline.look().batch.is_some()
+    }
+
     /// How long the worker has taken for what it has just reported.
     pub(super) fn lap(&mut self, now: Monotonic) -> Duration {
         now.since(std::mem::replace(&mut self.lap_since, now))

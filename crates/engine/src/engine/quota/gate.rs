@@ -26,6 +26,12 @@ const PRESENT_FOR: Duration = Duration::from_secs(1);
 /// client could avoid the turns by connecting anew for each transaction.
 const WARY_FOR: Duration = Duration::from_secs(10);
 
+/// The worker has time to spare while it has been busy for at most this much longer than idle.
+const SURPLUS_ALLOWED: Duration = TURN;
+
+/// How much of that surplus is remembered, so that a long busy period is soon forgotten.
+const SURPLUS_MAX: Duration = Duration::from_millis(500);
+
 /// How soon a client may ask again if it holds too many answers.
 const ANSWERS_PAUSE: Duration = Duration::from_millis(10);
 
@@ -76,6 +82,29 @@ struct Present {
     taken: u64,
     /// See [`WARY_FOR`].
     wary_until: Monotonic,
+    /// The client of the last long transaction that was let in, and when.
+    last_long: Option<(Who, Monotonic)>,
+    worker: WorkerLoad,
+}
+
+/// Follows whether the worker is idle for at least half of the time. It goes by the clock, not by
+/// processor time, because a worker that waits for a processor or a disk has no time to spare.
+#[derive(Debug, Default)]
+struct WorkerLoad {
+    is_busy: bool,
+    /// By how much its busy time exceeded its idle time at `noted_at`.
+    surplus: Duration,
+    noted_at: Monotonic,
+}
+
+impl WorkerLoad {
+    fn surplus_at(&self, now: Monotonic) -> Duration {
+        let passed = now.since(self.noted_at);
+        match self.is_busy {
+            true => SURPLUS_MAX.min(self.surplus + passed),
+            false => self.surplus.saturating_sub(passed),
+        }
+    }
 }
 
 /// A client, identified by the address of its share. `None` stands for all others, here and at
@@ -97,6 +126,16 @@ impl Present {
     fn is_alone(&self, who: Who, now: Monotonic) -> bool {
         let mut others = [self.last, self.other].into_iter().flatten();
         !others.any(|(other, seen)| other != who && now.since(seen) < PRESENT_FOR)
+    }
+
+    /// From when on this client may use the worker's spare time, at the earliest. Only one client
+    /// does so in a turn, or the long transactions of many would arrive together.
+    fn spare_at(&self, who: Who, now: Monotonic) -> Monotonic {
+        let rested_at = now.plus(self.worker.surplus_at(now).saturating_sub(SURPLUS_ALLOWED));
+        match self.last_long {
+            Some((other, at)) if other != who => rested_at.max(at.plus(TURN)),
+            _ => rested_at,
+        }
     }
 
     /// The number of the present turn by the wall clock. Nodes whose clocks differ take their turns
@@ -183,11 +222,13 @@ impl Gate {
             false => Company::Others {
                 turn: present.next_turn(now),
                 is_wary: now.monotonic < present.wary_until,
+                spare_at: present.spare_at(who(Some(share)), now.monotonic),
             },
         };
         let entry = share.enter(intent, company, now.monotonic).map_err(NotLetIn::Until)?;
         if entry.is_long() {
             present.taken = Present::turn(now);
+            present.last_long = Some((who(Some(share)), now.monotonic));
         }
         drop(present);
         ticket.client = Some((Arc::clone(share), Box::new(entry)));
@@ -236,6 +277,16 @@ impl Gate {
     /// or one that has no share here.
     pub(crate) fn note(&self, share: Option<&Arc<ClientShare>>, now: Monotonic) {
         self.present().note(who(share), now);
+    }
+
+    /// Notes whether the worker has anything to evaluate from now on.
+    pub(crate) fn set_worker_busy(&self, is_busy: bool, now: Monotonic) {
+        let worker = &mut self.present().worker;
+        *worker = WorkerLoad {
+            is_busy,
+            surplus: worker.surplus_at(now),
+            noted_at: now,
+        };
     }
 
     /// Sets the place of this node among the nodes that issue timestamps, and the number of these
@@ -386,6 +437,49 @@ mod tests {
         assert!(is_let_in(at(0), 0) && is_let_in(at(1), plimsoll_core::limits::LONG_FROM));
         assert!(!is_let_in(at(2), 0) && !is_let_in(at(9_000), 0));
         assert!(is_let_in(at(12_000), 0));
+    }
+
+    /// For how many of 10,000 ms the worker evaluates the long transactions of so many clients,
+    /// beside another one that keeps it busy for `others_ms` of each 100. Also returns how many of
+    /// those transactions were under way at most.
+    fn loaded_ms(clients: usize, others_ms: u64) -> (u64, usize) {
+        const PRICE: u64 = 6 << 20;
+        const TAKES_MS: u64 = 10;
+        let gate = Gate::new(1_000);
+        gate.set_place(0, 3);
+        let shares = Vec::from_iter((0..clients).map(|_| Arc::<ClientShare>::default()));
+        let intent = Intent::of(&Submitted::bare(ThunkId::of::<Put>(), Value::default()));
+        for share in &shares {
+            let mut first = gate.enter_as(share, &intent, at(0)).unwrap();
+            drop(first.end((PRICE, true), 0, at(0).monotonic));
+        }
+        let (mut open, mut loaded_ms, mut open_max) = (std::collections::VecDeque::new(), 0, 0);
+        for ms in 1..=10_000 {
+            let now = at(ms);
+            gate.note(None, now.monotonic);
+            open.extend(shares.iter().flat_map(|share| gate.enter_as(share, &intent, now)));
+            open_max = open_max.max(open.len());
+            let is_for_others = ms % 100 < others_ms;
+            gate.set_worker_busy(is_for_others || !open.is_empty(), now.monotonic);
+            if is_for_others || open.is_empty() {
+                continue;
+            }
+            loaded_ms += 1;
+            if loaded_ms % TAKES_MS == 0 {
+                drop(open.pop_front().unwrap().end((PRICE, true), 0, now.monotonic));
+            }
+        }
+        (loaded_ms, open_max)
+    }
+
+    #[test]
+    fn long_transactions_get_half_of_an_idle_worker_and_only_their_turns_of_a_busy_one() {
+        let (alone_ms, _) = loaded_ms(1, 0);
+        assert!((4_800..5_300).contains(&alone_ms), "{alone_ms}");
+        let (beside_ms, _) = loaded_ms(1, 60);
+        assert!((500..900).contains(&beside_ms), "{beside_ms}");
+        let (many_ms, open_max) = loaded_ms(20, 0);
+        assert!(many_ms < 5_300 && open_max <= 4, "{many_ms} ms, {open_max} at once");
     }
 
     #[test]

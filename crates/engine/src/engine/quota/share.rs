@@ -9,7 +9,8 @@
 //! The cost of a transaction is known once it is evaluated. Until then it is expected to cost as
 //! much as the last ones with the same thunk. Small transactions are not charged. If no other
 //! client is present, a client may have much more work under way. It is held back only when a new
-//! client would wait for long.
+//! client would wait for long. Beside others, a client's debt is forgiven while the worker is idle
+//! for at least half of the time.
 //!
 //! Nothing here changes the result of a transaction, only the time at which it is accepted. The
 //! shell decides how a caller waits, and provides the time. Tests: here, in `compat` and in
@@ -140,6 +141,9 @@ pub(crate) enum Company {
         turn: Monotonic,
         /// Whether first transactions count as long, because one has just been.
         is_wary: bool,
+        /// From when on the worker has time to spare for this client, if it stays idle. The client
+        /// then needs neither its share nor a turn.
+        spare_at: Monotonic,
     },
 }
 
@@ -198,12 +202,17 @@ impl Account {
         if is_costly && self.open > 0 && self.open + expected > open_max {
             return Err(now.plus(SOON));
         }
-        let may_owe = if is_costly { Duration::ZERO } else { SMALL_ONES_UNTIL };
-        let paid = self.paid_at.minus(may_owe);
-        match company {
-            Company::Others { .. } if paid > now => return Err(paid),
-            Company::Others { turn, .. } if expected >= LONG_FROM && turn > now => return Err(turn),
-            Company::Others { .. } | Company::Alone => {}
+        if let Company::Others { turn, spare_at, .. } = company {
+            // A thunk of unknown cost gets no spare time, or new connections would avoid the turns.
+            let spare_at = if usual.is_some() { spare_at } else { Monotonic::NEVER };
+            let may_owe = if is_costly { Duration::ZERO } else { SMALL_ONES_UNTIL };
+            let paid = self.paid_at.minus(may_owe);
+            let due = if expected >= LONG_FROM { paid.max(turn) } else { paid };
+            if spare_at <= now {
+                self.paid_at = self.paid_at.min(now);
+            } else if due > now {
+                return Err(due.min(spare_at));
+            }
         }
         if let Some((holder, lasts)) = intent.reserves {
             self.reservations.retain(|_, until| *until > now);
@@ -279,7 +288,11 @@ mod tests {
     const BESIDE: Company = others(Monotonic(0));
 
     const fn others(turn: Monotonic) -> Company {
-        Company::Others { turn, is_wary: false }
+        Company::Others {
+            turn,
+            is_wary: false,
+            spare_at: Monotonic::NEVER,
+        }
     }
 
     fn of<T: Thunk>(bytes: usize) -> Intent {

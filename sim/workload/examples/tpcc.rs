@@ -19,12 +19,13 @@ use plimsoll::query::ReadMode;
 use plimsoll_workload::tpcc::{self as workload, drive, schema};
 use workload::Scale;
 
-const USAGE: &str = "tpcc [--seconds 20] [--clients 16] [--warehouses 2] [--districts 10] [--customers 300] [--items 1000] [--orders 300] [--seed 1] [--groups 1]
+const USAGE: &str = "tpcc [--seconds 20] [--clients 16] [--warehouses 2] [--districts 10] [--customers 300] [--items 1000] [--orders 300] [--seed 1] [--groups 1] [--threads N]
 
   --seconds       how long clients call
   --clients       how many call at once, each as soon as it was answered
   --warehouses    and so on: how much there is; the standard has 10 districts, 3000 customers, 100000 items and 3000 orders
   --groups        among how many the warehouses are spread; the items are shared
+  --threads       how many evaluate in each replica, in place of the default
   --seed          what data and transactions are drawn of";
 
 struct Options {
@@ -32,6 +33,7 @@ struct Options {
     clients: u64,
     seed: u64,
     groups: u32,
+    threads: Option<usize>,
     scale: Scale,
 }
 
@@ -42,6 +44,7 @@ impl Options {
             clients: 16,
             seed: 1,
             groups: 1,
+            threads: None,
             scale: Scale {
                 warehouses: 2,
                 customers: 300,
@@ -60,6 +63,7 @@ impl Options {
                 // Accepted for compatibility: it tunes staged transactions, and there are none here.
                 "--look-every-ms" => {}
                 "--groups" => options.groups = number,
+                "--threads" => options.threads = Some(number as usize),
                 "--seed" => options.seed = u64::from(number),
                 "--warehouses" => scale.warehouses = number,
                 "--districts" => scale.districts = number,
@@ -105,12 +109,16 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
         clients,
         seed,
         groups,
+        threads,
         scale,
     } = options;
-    let builder = Plimsoll::builder()
+    let mut builder = Plimsoll::builder()
         .in_memory()
         .replicas(3)
         .deadline(Duration::from_secs(60));
+    if let Some(threads) = threads {
+        builder = builder.evaluation_threads(threads);
+    }
     let database = drive::with_thunks(builder.groups(groups).place(by_warehouse()))
         .open()
         .await?;

@@ -236,8 +236,9 @@ impl NodeBuilder {
     /// processors, at least 2 and at most 8.
     ///
     /// One thread evaluates cheap transactions, which costs least. While transactions take long,
-    /// the others help with those that do not depend on each other. With 1 thread each transaction
-    /// waits for all before it, and no thunk runs ahead of its turn to fetch rows from the disk.
+    /// the others help with those that do not depend on each other, unless no processor is idle.
+    /// With 1 thread each transaction waits for all before it, and no thunk runs ahead of its turn
+    /// to fetch rows from the disk.
     pub fn evaluation_threads(mut self, count: usize) -> Self {
         self.evaluation_threads = count;
         self

@@ -7,6 +7,7 @@ mod load;
 mod log;
 mod pool;
 pub(crate) mod replica;
+mod spare;
 pub(crate) mod stack;
 mod ticker;
 mod turns;

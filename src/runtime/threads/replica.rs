@@ -11,6 +11,7 @@ use tokio::task::coop::unconstrained;
 use super::disk::DiskThreads;
 use super::event_loop::{EventLoop, thread_of};
 use super::gather::Gathering;
+use super::spare::{HelpersTime, SpareTime};
 use super::stack::evaluating;
 use super::ticker::Ticker;
 use super::turns::{Inlets, Replica};
@@ -149,16 +150,19 @@ where
         });
     })?;
     let mut helpers = Vec::new();
+    let helpers_time = HelpersTime::default();
     for number in 1..parts.evaluation_threads {
         let (helper, inputs) = (worker.helper(), inputs_in.clone());
+        let time = helpers_time.clone();
         helpers.push(evaluating(name(&format!("helper-{number}"))).spawn(move || {
-            loud(&inputs, "a helper's thread", || helper.run());
+            loud(&inputs, "a helper's thread", || time.run(&helper));
         })?);
     }
     let (relayed, pool_reader, pool_outlets) = (inputs_in.clone(), Reader::beside(&worker), outlets.clone());
+    let spare = SpareTime::new(helpers_time, parts.clocks);
     let work_thread = evaluating(name("executor")).spawn(move || {
         loud(&inputs_in, "the executor's thread", || {
-            worker::evaluate(worker, &orders, &outlets);
+            worker::evaluate(worker, spare, &orders, &outlets);
         });
     })?;
     let seat = trials.open(parts.evaluation_threads.clamp(2, DRY_RUN_THREADS_MAX));

@@ -8,6 +8,7 @@ use std::sync::mpsc::{Receiver, Sender};
 
 use tokio::sync::mpsc::UnboundedSender;
 
+use super::spare::SpareTime;
 use crate::runtime::mail::calls::Caller;
 use crate::runtime::mail::panics::KeptPanics;
 use crate::runtime::mail::pool::SharedPool;
@@ -42,7 +43,12 @@ pub(crate) struct Outlets {
 }
 
 /// Evaluates until the replica stops or the state fails. After a failure it tells the engine why.
-pub(crate) fn evaluate<S: ReplicaState>(mut worker: Worker<S>, orders: &Receiver<Order>, outlets: &Outlets) {
+pub(super) fn evaluate<S: ReplicaState>(
+    mut worker: Worker<S>,
+    mut spare: SpareTime,
+    orders: &Receiver<Order>,
+    outlets: &Outlets,
+) {
     let pipeline = worker.pipeline();
     let (mut done, mut taken) = (Vec::new(), processor_time(Threads::This));
     while let Ok(Some(work)) = orders.recv() {
@@ -54,6 +60,9 @@ pub(crate) fn evaluate<S: ReplicaState>(mut worker: Worker<S>, orders: &Receiver
         let before = std::mem::replace(&mut taken, processor_time(Threads::This));
         if let (Some(before), Some(now)) = (before, taken) {
             pipeline.note_effort(now.saturating_sub(before));
+            if let Some(is_saturated) = spare.poll(now) {
+                pipeline.note_saturation(is_saturated);
+            }
         }
         worker.run_deferred(&mut done);
         outlets.pass_on(&mut done);

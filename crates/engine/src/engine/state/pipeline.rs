@@ -87,6 +87,8 @@ struct Line {
     effort: Duration,
     /// Whether a record takes the worker so long that helpers are worth their price.
     is_costly: bool,
+    /// Whether the machine has no processor to spare, so that helpers would only delay the worker.
+    is_saturated: bool,
     /// Whether one record holds up the worker, as the engine sees it.
     is_held_up: bool,
     /// Whether the worker waits for a helper.
@@ -528,6 +530,14 @@ impl Pipeline {
         }
     }
 
+    /// Notes whether the machine has no processor to spare. Helpers then take part only while one
+    /// record holds up the worker.
+    pub fn note_saturation(&self, is_saturated: bool) {
+        let mut line = self.line();
+        line.is_saturated = is_saturated;
+        self.call(&line);
+    }
+
     /// All processor time that was [noted](Pipeline::note_effort).
     pub(crate) fn effort(&self) -> Duration {
         self.line().effort
@@ -653,7 +663,7 @@ impl Line {
     }
 
     fn wants_help(&self) -> bool {
-        (self.is_costly || self.is_held_up) && !self.has_suspects()
+        (self.is_costly && !self.is_saturated || self.is_held_up) && !self.has_suspects()
     }
 
     fn has_suspects(&self) -> bool {

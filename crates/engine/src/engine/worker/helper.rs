@@ -34,9 +34,15 @@ impl<S: ReplicaState> Helper<S> {
 
     /// Evaluates records as long as the replica runs, and waits while there is nothing to do.
     pub fn run(&self) {
+        self.run_with(|| {});
+    }
+
+    /// The same, with a call of `after_each` after each record.
+    pub fn run_with(&self, mut after_each: impl FnMut()) {
         let _told = hurry::tell_of_waits(Arc::clone(self.shared.pipeline()) as _);
         while let Some(task) = self.shared.pipeline().take(true) {
             self.evaluate(task);
+            after_each();
         }
     }
 

@@ -5,8 +5,8 @@ use plimsoll_core::id::TransactionId;
 use plimsoll_core::thunk::Put;
 use plimsoll_core::transaction::ThunkId;
 
-#[test]
-fn what_the_worker_evaluates_while_it_waits_for_a_helper_is_told_as_its_record() {
+/// A pipeline with a batch of two independent records.
+fn with_two_records() -> Pipeline {
     let registry = Arc::new(Registry::with_builtins());
     let record = |number: u64| {
         let put = Put {
@@ -20,8 +20,24 @@ fn what_the_worker_evaluates_while_it_waits_for_a_helper_is_told_as_its_record()
     let pipeline = Pipeline::new(Arc::clone(&registry), Notes::default());
     let (records, upto) = (vec![record(1), record(2)], at(9).hlc);
     let batch = Arc::new(Batch { records, upto });
-    pipeline.hand_out(GroupId::ROOT, Arc::clone(&batch), &[]);
+    pipeline.hand_out(GroupId::ROOT, batch, &[]);
+    pipeline
+}
 
+#[test]
+fn on_a_saturated_machine_helpers_take_part_only_beside_a_record_that_holds_up_the_worker() {
+    for (is_saturated, is_held_up, helps) in [(false, false, true), (true, false, false), (true, true, true)] {
+        let pipeline = with_two_records();
+        pipeline.line().is_costly = true;
+        pipeline.note_saturation(is_saturated);
+        pipeline.hold_up(is_held_up);
+        assert_eq!(pipeline.take(false).is_some(), helps);
+    }
+}
+
+#[test]
+fn what_the_worker_evaluates_while_it_waits_for_a_helper_is_told_as_its_record() {
+    let pipeline = with_two_records();
     pipeline.hold_up(true);
     let of_helper = pipeline.take(false).expect("the first record");
     assert!(!pipeline.hold(GroupId::ROOT, at(1)), "the helper has it");

@@ -20,6 +20,7 @@ import datetime
 import decimal
 import http.client
 import inspect
+import io
 import json
 import logging
 import math
@@ -39,7 +40,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, Literal, NoReturn, TypedDict, TypeVar, Union
+from typing import TYPE_CHECKING, Any, Generic, Literal, NoReturn, TypedDict, TypeVar, Union, cast
 from urllib.parse import quote, urlencode, urlsplit
 
 import httpx
@@ -107,6 +108,9 @@ _NO_ROUTE = (302, 303, 307, 404, 405, 421)
 _KEPT_MAX, _KEPT_FOR = 32, 5.0
 # A longer body may not fit into the socket's buffer, so sending it could block a caller's thread.
 _DIRECT_BODY_MAX = 16 << 10
+# The longest status line and headers of a response, and what ends them.
+_HEAD_MAX = 100 << 10
+_BLANK_LINE = b"\r\n\r\n"
 
 _T = TypeVar("_T")
 _Key = TypeVar("_Key")
@@ -455,11 +459,11 @@ async def _fail(error: Exception) -> NoReturn:
     raise error
 
 
-def _is_readable(connection: http.client.HTTPConnection, timeout: float) -> bool:
+def _is_readable(sock: socket.socket, timeout: float) -> bool:
     if not hasattr(select, "poll"):  # Windows, where `select` takes any socket.
-        return bool(select.select([connection.sock], [], [], timeout)[0])
+        return bool(select.select([sock], [], [], timeout)[0])
     poll = select.poll()
-    poll.register(connection.sock, select.POLLIN)
+    poll.register(sock, select.POLLIN)
     return bool(poll.poll(1000 * timeout))
 
 
@@ -509,7 +513,7 @@ class _Connections:
             on_send()
             connection.sock.settimeout(_caller.timeout if _caller.is_running else _HEDGE_MIN)
             connection.request(method, address.path + path, body, self._headers | headers)
-            if _caller.is_running and _is_readable(connection, _caller.timeout):
+            if _caller.is_running and _is_readable(connection.sock, _caller.timeout):
                 response = receive()
             else:
                 connection.sock.settimeout(self._deadline)
@@ -554,7 +558,7 @@ class _Connections:
                 self._kept.remove(kept)
             _, used_at, connection = kept
             # An idle connection is readable if the node has closed it.
-            if time.monotonic() - used_at < _KEPT_FOR and not _is_readable(connection, 0):
+            if time.monotonic() - used_at < _KEPT_FOR and not _is_readable(connection.sock, 0):
                 return connection
             connection.close()
 
@@ -571,6 +575,178 @@ class _Connections:
             self._is_closed = True
             while self._kept:
                 self._kept.pop()[2].close()
+
+
+class _Arrived(io.BytesIO):
+    """Stands for a socket from which these bytes have arrived, so that `http.client` parses them."""
+
+    def makefile(self, _mode: str) -> _Arrived:
+        return self
+
+    def response(self) -> http.client.HTTPResponse:
+        response = http.client.HTTPResponse(cast("socket.socket", self))
+        response.begin()
+        return response
+
+
+class _LoopConnection(asyncio.Protocol):
+    """A connection of the event loop, which carries one request at a time."""
+
+    def __init__(self) -> None:
+        self.loop = asyncio.get_running_loop()
+        self.transport: asyncio.Transport
+        self.used_at = 0.0
+        self.will_close = False
+        self._arrived = bytearray()
+        self._waiter: asyncio.Future[None] | None = None
+        self._has_ended = False
+        self._error: Exception | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast("asyncio.Transport", transport)
+
+    def data_received(self, data: bytes) -> None:
+        self._arrived += data
+        self._wake()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._has_ended, self._error = True, exc
+        self._wake()
+
+    def _wake(self) -> None:
+        if self._waiter is not None and not self._waiter.done():
+            self._waiter.set_result(None)
+
+    async def _await_more(self) -> None:
+        if self._has_ended:
+            raise self._error or http.client.IncompleteRead(bytes(self._arrived))
+        self._waiter = self.loop.create_future()
+        await self._waiter
+
+    async def receive(self, node: str) -> _Response:
+        arrived = self._arrived
+        while (head_end := arrived.find(_BLANK_LINE)) < 0:
+            if len(arrived) > _HEAD_MAX:
+                raise http.client.LineTooLong("the head of the response")
+            await self._await_more()
+        start = head_end + len(_BLANK_LINE)
+        head = _Arrived(arrived[:start]).response()
+        content: bytes | None
+        if head.chunked:
+            while (content := self._whole_chunks()) is None:
+                await self._await_more()
+            arrived.clear()
+        elif head.length is None:
+            # The content ends with the connection, unless that breaks.
+            while self._error or not self._has_ended:
+                await self._await_more()
+            content = bytes(arrived[start:])
+        else:
+            end = start + head.length
+            while len(arrived) < end:
+                await self._await_more()
+            content = bytes(arrived[start:end])
+            del arrived[:end]
+        self.will_close = head.will_close
+        return _Response(node, head.status, head.headers, content)
+
+    def _whole_chunks(self) -> bytes | None:
+        # A blank line follows the last chunk, but may also be a part of the content.
+        if self._arrived.endswith(_BLANK_LINE):
+            with suppress(http.client.IncompleteRead):
+                return _Arrived(self._arrived).response().read()
+        return None
+
+    def is_usable(self) -> bool:
+        if (
+            self._arrived
+            or self.transport.is_closing()
+            or self.loop is not asyncio.get_running_loop()
+        ):
+            return False
+        # The node may have closed it since the loop has last looked.
+        sock = self.transport.get_extra_info("socket")
+        return time.monotonic() - self.used_at < _KEPT_FOR and not _is_readable(sock, 0)
+
+    def close(self) -> None:
+        if not (self.loop.is_closed() or self._has_ended):
+            self.transport.abort()
+
+
+class _LoopConnections:
+    """The connections on which the event loop sends small requests, for a fraction of what httpx
+    costs. It needs no timeouts, since a race cancels its attempts at the deadline.
+    """
+
+    def __init__(self, headers: dict[str, str], tls: ssl.SSLContext) -> None:
+        self._headers, self._tls = {"Accept-Encoding": "identity", **headers}, tls
+        # For each node, with the one that was used last at the end.
+        self._kept: dict[str, deque[_LoopConnection]] = {}
+        self._is_closed = False
+
+    async def request(
+        self,
+        method: str,
+        node: str,
+        path: str,
+        body: bytes | None,
+        headers: dict[str, str],
+        on_send: Callable[[], None],
+    ) -> _Response:
+        address = urlsplit(node)
+        head = f"{method} {address.path}{path} HTTP/1.1\r\nHost: {address.netloc}\r\n"
+        for name, value in (self._headers | headers).items():
+            head += f"{name}: {value}\r\n"
+        if method != "GET":
+            head += f"Content-Length: {len(body or b'')}\r\n"
+        request = f"{head}\r\n".encode("ascii") + (body or b"")
+
+        connection = self._take(node) or await self._connect(node)
+        try:
+            on_send()
+            connection.transport.write(request)
+            response = await connection.receive(node)
+        except BaseException:
+            connection.close()
+            raise
+        self._keep(node, connection)
+        return response
+
+    async def _connect(self, node: str) -> _LoopConnection:
+        address = urlsplit(node)
+        is_https = address.scheme == "https"
+        _, connection = await asyncio.get_running_loop().create_connection(
+            _LoopConnection,
+            address.hostname or "",
+            address.port or (443 if is_https else 80),
+            ssl=self._tls if is_https else None,
+            happy_eyeballs_delay=0.25,
+        )
+        return connection
+
+    def _take(self, node: str) -> _LoopConnection | None:
+        kept = self._kept.get(node)
+        while kept:
+            connection = kept.pop()
+            if connection.is_usable():
+                return connection
+            connection.close()
+        return None
+
+    def _keep(self, node: str, connection: _LoopConnection) -> None:
+        if self._is_closed or connection.will_close:
+            return connection.close()
+        connection.used_at = time.monotonic()
+        kept = self._kept.setdefault(node, deque())
+        kept.append(connection)
+        if len(kept) > _KEPT_MAX:
+            kept.popleft().close()
+
+    def close(self) -> None:
+        self._is_closed = True
+        for kept in self._kept.values():
+            while kept:
+                kept.pop().close()
 
 
 class _Nodes:
@@ -1128,6 +1304,7 @@ class AsyncPlimsoll:
             event_hooks={"response": [self._on_response]},
         )
         self._connections = _Connections(headers, tls, deadline)
+        self._loop_connections = _LoopConnections(headers, tls)
         self._pool = _StreamPool(self._nodes, self._http)
 
     async def __aenter__(self) -> Self:
@@ -1142,6 +1319,7 @@ class AsyncPlimsoll:
         for start in self._starting:
             start.cancel()
         self._connections.close()
+        self._loop_connections.close()
         await self._http.aclose()
 
     async def call(self, thunk: str, arguments: object, id: str | None = None) -> Any:
@@ -1456,8 +1634,9 @@ class AsyncPlimsoll:
         headers = {} if id is None else {"Idempotency-Key": id}
         if body and (method == "POST" or "?table=" in path):
             headers["Content-Type"] = "application/json"
-        if _caller.is_running and len(body or b"") <= _DIRECT_BODY_MAX:
-            response = await self._connections.request(method, node, path, body, headers, on_send)
+        if len(body or b"") <= _DIRECT_BODY_MAX:
+            connections = self._connections if _caller.is_running else self._loop_connections
+            response = await connections.request(method, node, path, body, headers, on_send)
             self._learn(response.headers)
             return response
 

@@ -1,13 +1,15 @@
 #!/usr/bin/env python3
-"""Makes and compares the tables of `run`.
+"""Makes and compares the tables of `run` and of `../bulk/run count`.
 
     figures.py print [FIGURE ...]    prints the table of the callgrind profiles in the current directory
     figures.py groups                compares the profiles in the directories 1 and 4
     figures.py latency               prints the counts of a few clients, and fails if one exceeds its limit
     figures.py features              prints what a total and a history add to a write, and fails beyond the limits
+    figures.py bulk [FIGURE ...]     prints the instructions for a row of whole tables, and fails beyond the limits
     figures.py compare OLD NEW       fails if the instructions of a figure have risen by 3 % or more
 """
 
+import math
 import os
 import re
 import shutil
@@ -32,6 +34,23 @@ LATENCY_LIMITS = {
 }
 # As multiples of the same write in a plain table.
 FEATURE_LIMITS = {("total", "update"): 1.25, ("total", "insert"): 1.25, ("history", "update"): 1.5}
+# Instructions for a row, with merges.
+BULK_LIMITS = {
+    "load": 24_000,
+    "scan": 3_000,
+    "sum": 3_300,
+    "by_index": 7_400,
+    "update_100": 17_000,
+    "update_5000": 15_500,
+    "delete": 18_000,
+    "restore": 15_000,
+    "index": 7_000,
+    "unique": 9_500,
+    "index_busy": 7_000,
+    "drop_index": 5_000,
+    "add_field": 1_000,
+    "migrate": 15_000,
+}
 
 
 def calls_of(profile: str, names: str) -> list[tuple[int, int]]:
@@ -69,6 +88,22 @@ def print_features() -> None:
             print(f"{f'{kind}.{name}':18}{instructions:12.0f}{allocations:13.1f}{merges:9.0f}{times:8.2f}")
             if times > FEATURE_LIMITS.get((kind, name), times):
                 over.append(f"{kind}.{name} > {FEATURE_LIMITS[kind, name]}")
+    if over:
+        sys.exit(f"above their limits: {', '.join(over)}")
+
+
+def print_bulk(wanted: list[str]) -> None:
+    counts, sizes = read_counts()
+    print(f"{'figure':18}instructions    limit  SQLite's   times")
+    over = []
+    for (who, name), rows in sizes.items():
+        if who == "ours" and name not in ("start", "restart") and (name in wanted or not wanted):
+            instructions, *_, merges = counts[who, name]
+            ours = (instructions + merges) / rows
+            sqlite = counts.get(("peer", name), [math.nan])[0] / rows
+            print(f"{name:18}{ours:12.0f}{BULK_LIMITS.get(name, '-'):>9}{sqlite:10.0f}{ours / sqlite:8.2f}")
+            if ours > BULK_LIMITS.get(name, ours):
+                over.append(f"{name} > {BULK_LIMITS[name]}")
     if over:
         sys.exit(f"above their limits: {', '.join(over)}")
 
@@ -161,6 +196,8 @@ if __name__ == "__main__":
             print_latency()
         case ["features"]:
             print_features()
+        case ["bulk", *figures]:
+            print_bulk(figures)
         case ["compare", before, after]:
             compare(read_instructions(before), read_instructions(after))
         case _:

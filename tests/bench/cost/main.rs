@@ -16,6 +16,8 @@
 mod application;
 #[path = "../shared/sqlite.rs"]
 mod binding;
+#[path = "../shared/callgrind.rs"]
+mod callgrind;
 #[path = "../shared/cluster.rs"]
 mod cluster;
 #[path = "../shared/fallible.rs"]

@@ -6,6 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
+use crate::callgrind::{DUMP, FORGET, INSTRUMENT, IS_VALGRIND, request};
+
 unsafe extern "C" {
     fn clock_gettime(clock: c_int, time: *mut [i64; 2]) -> c_int;
     fn syscall(number: i64, ...) -> i64;
@@ -39,20 +41,9 @@ extern "C" fn fdatasync(file: c_int) -> c_int {
     unsafe { syscall(FDATASYNC, file) as c_int }
 }
 
-/// A client request of valgrind. It gives 0 on a real processor.
-fn request(number: usize, argument: usize) -> usize {
-    let (words, mut answer) = ([number, argument, 0, 0, 0, 0], 0);
-    unsafe {
-        std::arch::asm!("rol rdi, 3; rol rdi, 13; rol rdi, 61; rol rdi, 51; xchg rbx, rbx", in("rax") words.as_ptr(), inout("rdx") answer, out("rdi") _)
-    };
-    answer
-}
-
 /// `begin` and [`BEGIN_SLOW`] forget the counts. Any other label, `NAME OPERATIONS WORD`, writes them out.
 /// Without valgrind it prints the processor time so far, in microseconds.
 pub(crate) fn mark(who: &str, label: &str) {
-    const IS_VALGRIND: usize = 0x1001;
-    const CALLGRIND: usize = 0x4354_0000;
     const COUNTERS: c_int = 99;
     IS_SLOW.store(label == BEGIN_SLOW, Relaxed);
     let (is_counted, mut read) = (request(IS_VALGRIND, 0) > 0, [0; 2]);
@@ -61,9 +52,9 @@ pub(crate) fn mark(who: &str, label: &str) {
         return eprintln!("{who} {} {label}", read[0] * 1_000_000 + read[1] / 1_000);
     }
     // Twelve nodes start uninstrumented, which is faster.
-    request(CALLGRIND + 4, 0);
+    request(INSTRUMENT, 0);
     let [sends, syncs] = [&SENDS, &SYNCS].map(|count| count.swap(0, Relaxed));
     let text = format!("{who} {label} {} {} {sends} {syncs}\0", read[0], read[1]);
     let begins = matches!(label, "begin" | BEGIN_SLOW);
-    request(CALLGRIND + if begins { 1 } else { 3 }, text.as_ptr() as usize);
+    request(if begins { FORGET } else { DUMP }, text.as_ptr() as usize);
 }

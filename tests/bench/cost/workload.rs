@@ -84,3 +84,7 @@ pub(crate) fn totals() -> (u64, u64) {
     };
     (rows() + calls(Call::Insert), calls(Call::Update))
 }
+
+pub(crate) fn cities() -> u64 {
+    CITIES
+}

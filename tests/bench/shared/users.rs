@@ -1,11 +1,11 @@
-//! The application of `cost` and `typed`: one table of users with six fields, a unique index and a
-//! plain one. A change here invalidates benches/cost/table.txt.
+//! The application of `bulk`, `cost` and `typed`: one table of users with six fields, a unique
+//! index and a plain one. A change here invalidates benches/cost/table.txt.
 
 use plimsoll::prelude::*;
 use serde::{Deserialize, Serialize};
 
 // Each benchmark has as many cities as its number of rows needs.
-use crate::workload::CITIES;
+use crate::workload::cities;
 
 /// How many users of a city one call reads.
 pub(crate) const PAGE: u64 = 20;
@@ -37,7 +37,7 @@ pub(crate) mod next {
         name: String,
         balance: i64,
         #[row(index)]
-        joined: u64,
+        pub(crate) joined: u64,
     }
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn email(id: u64) -> String {
 }
 
 pub(crate) fn city(number: u64) -> String {
-    format!("city-{}", number % CITIES)
+    format!("city-{}", number % cities())
 }
 
 pub(crate) fn user(id: u64) -> User {

@@ -20,7 +20,11 @@ mod cluster;
 mod fallible;
 mod live;
 mod ours;
+#[path = "../shared/output.rs"]
+mod output;
 mod postgres;
+#[path = "../shared/psql.rs"]
+mod psql;
 mod report;
 #[path = "../shared/setting.rs"]
 mod setting;

@@ -1,12 +1,12 @@
 //! PostgreSQL's side, through `psql` and `pgbench`.
 
-use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use crate::fallible::{Fallible, ensure};
-use crate::users::{PAGE, User, user};
-use crate::users_in_sql::COLUMNS;
+use crate::output::output_of;
+use crate::psql::{COPY_USERS, create_users, psql, write_users};
+use crate::users::PAGE;
 use crate::workload::*;
 
 /// The total that `#[row(total(cents, by = month))]` keeps.
@@ -26,16 +26,6 @@ const PAYMENTS: &str = "
     end $$;
     create trigger keep_total after insert or update or delete on payments for each row execute function keep_total()";
 
-fn output_of(command: &mut Command) -> Fallible<String> {
-    let output = command.output()?;
-    ensure!(
-        output.status.success(),
-        "{command:?}: {}",
-        String::from_utf8_lossy(&output.stderr)
-    );
-    Ok(String::from_utf8([output.stdout, output.stderr].concat())?)
-}
-
 fn number_after(text: &str, label: &str) -> Fallible<f64> {
     let word = text
         .split_once(label)
@@ -47,21 +37,9 @@ fn number_after(text: &str, label: &str) -> Fallible<f64> {
 pub(crate) struct Postgres(Tally);
 
 impl Postgres {
-    fn sql(statements: &[&str]) -> Fallible<String> {
-        ensure!(
-            std::env::var("PGPORT").is_ok() && Path::new("pg/1/postmaster.pid").exists(),
-            "benches/typed/run starts PostgreSQL; run that"
-        );
-        output_of(
-            Command::new("psql")
-                .args(["-XAtq", "-vON_ERROR_STOP=1"])
-                .args(statements.iter().flat_map(|text| ["-c", text])),
-        )
-    }
-
     fn timed(statement: &str) -> Fallible<f64> {
         Ok(rows_a_second(Duration::from_secs_f64(
-            number_after(&Self::sql(&["\\timing on", statement])?, "Time: ")? / 1e3,
+            number_after(&psql(&["\\timing on", statement])?, "Time: ")? / 1e3,
         )))
     }
 
@@ -89,23 +67,11 @@ impl Postgres {
 
 impl Peer for Postgres {
     fn load(&mut self) -> Fallible<f64> {
-        let line = |User {
-                        id,
-                        email,
-                        city,
-                        name,
-                        balance,
-                        joined,
-                    }| format!("{id}\t{email}\t{city}\t{name}\t{balance}\t{joined}\n");
-        std::fs::write("users.tsv", String::from_iter((0..*ROWS).map(user).map(line)))?;
-        // The free tenth of each page lets an update stay in its page and leave the indexes alone.
-        Self::sql(&[&format!(
-            "drop table if exists users; create table users (id bigint primary key, {COLUMNS}) with (fillfactor = 90);
-            create index on users (city, id); create sequence ids start {} owned by users.id",
-            *ROWS
-        )])?;
-        let rate = Self::timed("\\copy users from users.tsv")?;
-        Self::sql(&["vacuum analyze users", PAYMENTS])?;
+        write_users(*ROWS)?;
+        create_users()?;
+        psql(&[&format!("create sequence ids start {} owned by users.id", *ROWS)])?;
+        let rate = Self::timed(COPY_USERS)?;
+        psql(&["vacuum analyze users", PAYMENTS])?;
         // pgbench does not look at results.
         for (call, rows) in [
             (Call::Get, 1),
@@ -119,7 +85,7 @@ impl Peer for Postgres {
                 .unwrap_or_default()
                 .replace(":id", "7")
                 .replace(":city", "7");
-            let found = Self::sql(&[&statement])?;
+            let found = psql(&[&statement])?;
             ensure!(
                 found.starts_with("7|") && found.lines().count() as u64 == rows,
                 "{statement} has returned: {found}"
@@ -152,7 +118,7 @@ impl Peer for Postgres {
         }
         let printed = output_of(&mut pgbench)?;
         let calls = number_after(&printed, "actually processed: ")? as u64;
-        let totals = Self::sql(&["select 'rows ' || count(*) || ' sum ' || sum(balance) from users"])?;
+        let totals = psql(&["select 'rows ' || count(*) || ' sum ' || sum(balance) from users"])?;
         let found = (
             number_after(&totals, "rows ")? as u64,
             number_after(&totals, "sum ")? as u64,
@@ -162,7 +128,7 @@ impl Peer for Postgres {
             Call::Insert => self.0.inserted += calls,
             Call::Payment => {
                 self.0.payments += calls;
-                let total = Self::sql(&["select 'count ' || payments || ' sum ' || cents from totals"])?;
+                let total = psql(&["select 'count ' || payments || ' sum ' || cents from totals"])?;
                 let count = number_after(&total, "count ")? as u64;
                 self.0
                     .check_total("PostgreSQL", (count, number_after(&total, "sum ")? as i128))?;

@@ -175,3 +175,7 @@ pub(crate) trait Peer {
     fn build_index(&mut self) -> Fallible<f64>;
     fn rate(&mut self, call: Call, clients: usize, lasts: Duration) -> Fallible<f64>;
 }
+
+pub(crate) fn cities() -> u64 {
+    CITIES
+}

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use plimsoll::prelude::*;
-use plimsoll_core::codec::Annexed;
+use plimsoll_core::codec::{Annexed, without_shortcuts};
 use plimsoll_core::table::checking::check_table;
 use plimsoll_core::thunk::DeleteRange;
+use rand::SeedableRng;
+use rand_xoshiro::Xoshiro256PlusPlus;
 use serde::{Deserialize, Serialize};
 
 use crate::stepped::Stepped;
@@ -184,6 +186,56 @@ fn a_row_lists_all_its_entries_where_its_bytes_differ_from_the_code() {
         assert_eq!(Vec::from_iter(entries), [(name.to_owned(), 1)]);
         assert_eq!(links(&rows, &Quiet::TABLE.key(1)), listed);
         check(&rows, "quiet");
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, Row)]
+#[row(table = "labels", key = id, index(text, rank))]
+struct Label {
+    id: u8,
+    #[row(unique, sparse)]
+    code: Option<String>,
+    text: String,
+    #[row(index)]
+    rank: Option<u16>,
+    count: u64,
+}
+
+/// The row may be put under another key than its own, whose entries then differ from the rules'.
+#[thunk]
+fn put_label(tx: &mut Evaluation<'_>, key: u8, label: Label) -> Result<(), Abort> {
+    Label::TABLE.put(tx, key, &label)
+}
+
+#[test]
+fn comparing_entries_in_place_writes_what_building_them_does() {
+    // The encoding of the second text begins like the bytes of the third.
+    const TEXTS: [&str; 5] = ["", "a", "a\0\0", "a\0", "a text of more than sixteen bytes"];
+    let mut random = Xoshiro256PlusPlus::seed_from_u64(1);
+    let mut quick = Stepped::at(7);
+    quick.deploy(&Label::TABLE.into()).unwrap();
+    let mut general = quick.clone();
+    let mut label = Label {
+        id: 0,
+        code: None,
+        text: String::new(),
+        rank: None,
+        count: 0,
+    };
+    for _ in 0..300 {
+        let text = TEXTS[random.random_range(0..TEXTS.len())].to_owned();
+        match random.random_range(0..6) {
+            0 => label.id = random.random_range(0..3),
+            1 => label.code = random.random_bool(0.7).then_some(text),
+            2 => label.text = text,
+            3 => label.rank = [None, Some(0), Some(300)][random.random_range(0..3)],
+            _ => label.count += 100,
+        }
+        let put = put_label(label.id + u8::from(random.random_bool(0.1)), label.clone());
+        let ended = quick.call(&put);
+        let _general = without_shortcuts();
+        assert_eq!(ended, general.call(&put), "{label:?}");
+        assert_eq!(quick.rows, general.rows, "{label:?}");
     }
 }
 

@@ -210,7 +210,7 @@ async fn withdraw_with(favorites: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_article_is_deleted_with_several_batches_of_favorites() {
-    withdraw_with(600).await;
+    withdraw_with(1_400).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::catalog::{self, IndexState, Maintained, TableState};
-use super::index_rules::{IndexRules, without_name};
+use super::index_rules::{IndexRules, within, without_name};
 use super::schema::{Schema, is_dead_link};
 use super::walk::UNLINKED;
 use super::writing::owner_of;
@@ -32,6 +32,10 @@ const BATCH: Portion = Portion {
     entries: DELETION_BATCH_ROWS_MAX,
     bytes: DELETION_BATCH_COST as usize / 2,
 };
+
+/// From level 7 on, a batch without groups takes so many times the rows and the cost, because a
+/// job's own work would be much of the time of a small one.
+const UNGROUPED_TIMES: usize = 4;
 
 /// A transaction that has cost so much deletes no more rows itself.
 const INLINE_COST_MAX: u64 = EVALUATION_COST_MAX / 4;
@@ -168,7 +172,13 @@ impl DeleteLater {
             }
         }
         let maintained = catalog::stored_indexes(evaluation, &self.table).unwrap_or_default();
-        let (found, mut passed) = (evaluation.portion(&self.range, BATCH)?, 0);
+        let is_large = codec::follows(Rules::Level7) && !evaluation.has_groups();
+        let times = if is_large { UNGROUPED_TIMES } else { 1 };
+        let batch = Portion {
+            entries: times * BATCH.entries,
+            ..BATCH
+        };
+        let (found, mut passed) = (evaluation.portion(&self.range, batch)?, 0);
         for (key, stored) in &found {
             match self.keys_for(evaluation, (key, &stored.value), state.as_ref(), maintained.rules()) {
                 // The rows before this one are deleted, and the next batch reports the error.
@@ -185,11 +195,11 @@ impl DeleteLater {
                 },
             }
             passed += 1;
-            if evaluation.cost() >= DELETION_BATCH_COST {
+            if evaluation.cost() >= times as u64 * DELETION_BATCH_COST {
                 break;
             }
         }
-        if passed == found.len() && !BATCH.is_filled_by(&found) {
+        if passed == found.len() && !batch.is_filled_by(&found) {
             return Ok(None);
         }
         // Starting at the beginning each time would pass all earlier deletions again.
@@ -230,7 +240,7 @@ impl DeleteLater {
         state: Option<&TableState>,
         rules: &IndexRules,
     ) -> Result<Vec<Key>, Abort> {
-        if name_in(found.0.as_bytes()) == Some(&self.table) {
+        if within(&self.table, found.0.as_bytes()).is_some() {
             self.keys_of(evaluation, found, state, rules)
         } else {
             self.keys_behind(evaluation, found, state, rules)
@@ -297,9 +307,12 @@ impl DeleteLater {
         // After a change of the rule, another row may have taken a unique key that this one lists.
         // Reading every entry to find out would make a long list dearer to delete than to write.
         let is_built = state.is_none_or(|state| state.indexes.iter().all(|index| index.is_ready));
-        let mut keys = vec![row.clone()];
-        for entry in self.entries_of(evaluation, (row, value), state, rules)? {
-            let before_row_key = without_name(&entry).strip_suffix(without_name(row));
+        let entries = self.entries_of(evaluation, (row, value), state, rules)?;
+        let row_key = without_name(row);
+        let mut keys = Vec::with_capacity(1 + entries.len());
+        keys.push(row.clone());
+        for entry in entries {
+            let before_row_key = without_name(&entry).strip_suffix(row_key);
             if is_built && before_row_key.is_some_and(|fields| !fields.is_empty())
                 || (evaluation.get(&entry)?.as_ref().and_then(owner_of)).is_none_or(|owner| owner == *row)
             {
@@ -331,7 +344,11 @@ impl DeleteLater {
             Some(annex) if !is_indexed && annex.version().is_none() && annex.links().any(|link| is_live(&link)) => {
                 Err(self.error("it is an index; call `delete_later` on the table of the rows, with the same range"))
             }
-            Some(annex) => Ok(rules.entries_of(row, &annex).into_iter().filter(is_live).collect()),
+            Some(annex) => {
+                let mut entries = rules.entries_of(row, &annex);
+                entries.retain(is_live);
+                Ok(entries)
+            }
             None if is_indexed => Err(self.error(format!(
                 "the row {row} does not list its index entries; delete it in a thunk, and this job will go on"
             ))),

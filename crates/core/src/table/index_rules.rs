@@ -8,10 +8,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::key::encode_string;
+use super::entries::{IndexEntries, Kind};
+use super::key::{encode_string, strip_plain_string};
 use super::share::{Amount, Share, is_share};
 use super::{NAME_END, TableKey, begin};
-use crate::codec::{Annexed, Fields, Lent, Reusable, Scalar, Spares};
+use crate::codec::{Annexed, Fields, Lent, Reusable, Scalar, Spares, is_same_name};
 use crate::key::{KEPT_BYTES_MAX, Key, KeyRange, with_buffer};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,26 +115,24 @@ impl IndexRules {
         implied
     }
 
-    /// How many entries the rules yield from these fields; `None` unless each `is_wanted`.
-    #[inline]
-    pub(super) fn count_yielded(
-        &self,
-        row: &Key,
-        fields: Fields<'_>,
-        is_wanted: impl Fn(&[u8]) -> bool,
-    ) -> Option<usize> {
-        with_buffer(|key| {
-            let mut count = 0;
-            for rule in &self.fields {
-                key.clear();
-                match rule.append_key(row, fields, key) {
-                    Some(true) if is_wanted(key) => count += 1,
-                    Some(true) => return None,
-                    Some(false) | None => {}
+    /// Whether the rules yield exactly these entries from these fields, shares aside. Each write
+    /// asks, so this builds no key, and may say no although they do.
+    pub(super) fn plainly_yield(&self, row: &Key, fields: Fields<'_>, entries: &IndexEntries) -> bool {
+        let all = || entries.iter().filter(|(_, entry)| entry.kind != Kind::Share);
+        let mut yielded = 0;
+        for rule in &self.fields {
+            let agrees = match all().find(|(_, entry)| entry.is_in(&rule.index)) {
+                Some((key, _)) => {
+                    yielded += 1;
+                    rule.plainly_yields(row, fields, key) == Some(true)
                 }
+                None => with_buffer(|key| rule.append_key(row, fields, key)) != Some(true),
+            };
+            if !agrees {
+                return false;
             }
-            Some(count)
-        })
+        }
+        yielded == all().count()
     }
 
     /// The entries that a stored row has without listing them.
@@ -179,6 +178,35 @@ impl FieldRule {
             out.extend_from_slice(without_name(row));
         }
         Some(true)
+    }
+
+    /// `Some(true)` only if [`append_key`](Self::append_key) gives `key`, which is one of this
+    /// index.
+    #[inline]
+    fn plainly_yields(&self, row: &Key, fields: Fields<'_>, key: &[u8]) -> Option<bool> {
+        let mut rest = key.get(self.index.len() + 1..)?;
+        for field in &self.fields {
+            let value = fields.get(field.name.as_bytes())?;
+            if matches!(value, Scalar::None) {
+                rest = rest
+                    .strip_prefix(&[0])
+                    .filter(|_| field.is_optional && !self.is_sparse)?;
+                continue;
+            }
+            if field.is_optional {
+                rest = rest.strip_prefix(&[1])?;
+            }
+            rest = match (field.letter, value) {
+                (b's', Scalar::Text(bytes)) => strip_plain_string(bytes, rest)?,
+                _ => with_buffer(|encoded| {
+                    append_component(field.letter, value, encoded)?;
+                    let (start, behind) = rest.split_at_checked(encoded.len())?;
+                    is_same_name(start, encoded).then_some(behind)
+                })?,
+            };
+        }
+        let end: &[u8] = if self.is_unique { &[] } else { without_name(row) };
+        Some(is_same_name(rest, end))
     }
 }
 

@@ -581,6 +581,15 @@ pub(super) fn encode_string(string: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(&END);
 }
 
+/// What follows the encoding of this string, if `key` begins with that. A string with a zero byte
+/// is never found, because its encoding is no copy of it.
+#[inline]
+pub(super) fn strip_plain_string<'k>(string: &[u8], key: &'k [u8]) -> Option<&'k [u8]> {
+    let (start, rest) = key.split_at_checked(string.len())?;
+    let is_found = crate::codec::is_same_name(start, string) && !has_zero(string);
+    rest.strip_prefix(&END).filter(|_| is_found)
+}
+
 /// Appends the bytes with which the encodings of this string and all its continuations begin.
 #[inline(always)]
 pub(super) fn encode_string_start(string: &[u8], out: &mut Vec<u8>) {

@@ -18,7 +18,7 @@ use super::row_kinds::RowKinds;
 use super::schema::{Entry, Lineage, Unsaved};
 use crate::codec::{self, decode_value};
 use crate::key::{Key, Value};
-use crate::limits::ENTRY_COST;
+use crate::limits::{ACCESS_COST, ENTRY_COST};
 use crate::record::Rules;
 use crate::thunk::{Direction, Evaluation, Portion};
 use crate::transaction::Abort;
@@ -27,6 +27,11 @@ const STORED_AT_ONCE: Portion = Portion {
     entries: 64,
     bytes: 256 << 10,
 };
+
+/// Reading and writing a row that was just scanned takes far less time than its cost says. So that
+/// much for each row does not count towards the end of a batch, which has at most so many rows.
+const OWN_ROW_COST: u64 = 2 * ACCESS_COST as u64;
+const BATCH_ROWS_MAX: u64 = 1_024;
 
 /// What every call of a program needs to know of a table with migrations.
 struct Progress {
@@ -206,13 +211,18 @@ impl Definition {
     ) -> Result<(), Abort> {
         assert!(entry.is_rehearsed(), "only then are the writes of a step known");
         self.migrate_by(evaluation, entry, &mut |evaluation, stepper| {
+            let rows_max = stepper.migration.rows + BATCH_ROWS_MAX;
             loop {
                 let rest = rest_of(self.name, &mut stepper.migration.next);
                 // A row counts when its turn comes, or a large one would end the batches before it.
                 let found = evaluation.free_of_charge(|evaluation| evaluation.portion(&rest, STORED_AT_ONCE))?;
                 for one @ (row, stored) in &found {
                     stepper.step(evaluation, row, &stored.value)?;
-                    *until = until.saturating_sub((ENTRY_COST + Portion::bytes_of(one)) as u64);
+                    evaluation.raise_cost_limit(OWN_ROW_COST);
+                    *until = (*until + OWN_ROW_COST).saturating_sub((ENTRY_COST + Portion::bytes_of(one)) as u64);
+                    if stepper.migration.rows == rows_max {
+                        *until = 0;
+                    }
                     if stepper.has_written_ahead || evaluation.cost() >= *until {
                         stepper.migration.next = Some(row.next());
                         return Ok(());

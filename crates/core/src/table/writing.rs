@@ -102,13 +102,16 @@ struct Before<'a> {
     implied: Implied,
     /// Whether those are all that the rule would give it. Then `by_rule` is left empty.
     is_all_implied: bool,
+    /// Whether they are also exactly those of the new row, and neither row expires. Then `implied`
+    /// is left empty too.
+    has_new_entries: bool,
 }
 
 impl Before<'_> {
-    /// Whether the rule gives the row an entry with this key.
+    /// Whether the rule gives the row an entry with this key, which is one of the new row.
     fn has(&self, key: &[u8]) -> bool {
         match self.is_all_implied {
-            true => self.implied.has(key),
+            true => self.has_new_entries || self.implied.has(key),
             false => self.by_rule.has(key),
         }
     }
@@ -204,7 +207,8 @@ impl Writer<'_> {
     ) -> Result<(), Abort> {
         let maintained = catalog::indexes_of(evaluation, self.table);
         let with_rules = maintained.as_deref().filter(|maintained| maintained.has_rules());
-        let before = self.before(evaluation, row, stored, with_rules);
+        let may_keep_all = !is_repair && value.is_some() && entries.end().is_none() && codec::takes_shortcuts();
+        let before = self.before(evaluation, row, stored, with_rules, may_keep_all.then_some(&*entries));
         if let Some(fault) = entries.fault.take() {
             return Err(*fault);
         }
@@ -233,7 +237,7 @@ impl Writer<'_> {
         let mut changes = Changes::new();
         let keeps_all = codec::takes_shortcuts()
             && match with_rules {
-                Some(_) => write.keeps_all_by_rules(entries),
+                Some(_) => before.has_new_entries || write.keeps_all_by_rules(entries),
                 None => write.keeps_all(entries),
             };
         if !keeps_all {
@@ -334,6 +338,7 @@ impl Writer<'_> {
     }
 
     /// A row of another type has no entries by the rule. It must still be possible to replace it.
+    /// `new` has the entries of the new row, unless the old ones are needed in any case.
     #[inline]
     fn before<'s>(
         &self,
@@ -341,17 +346,23 @@ impl Writer<'_> {
         row: &Key,
         stored: Option<&'s Stored<'s>>,
         with_rules: Option<&Maintained>,
+        new: Option<&IndexEntries>,
     ) -> Before<'s> {
         let mut before = Before::default();
         let Some(stored) = stored else { return before };
         before.annex = stored.annex.as_ref();
         if let Some((maintained, annex)) = with_rules.zip(before.annex) {
-            before.implied = maintained.rules().implied(row, annex);
             before.is_all_implied = maintained.needs_no_code
                 && !annex.lists_all()
                 && annex.link_bytes().all(is_share)
                 && Index::need_no_code(self.declared)
                 && self.rule().is_some_and(|rule| !rule.converts());
+            before.has_new_entries = before.is_all_implied
+                && annex.expiry.is_none()
+                && new.is_some_and(|new| maintained.rules().plainly_yield(row, annex.fields(), new));
+            if !before.has_new_entries {
+                before.implied = maintained.rules().implied(row, annex);
+            }
         }
         if let Some(rule) = self.rule().filter(|_| !before.is_all_implied) {
             before.by_rule = evaluation.recent.get_mut().entries_of(rule, row, stored.value);
@@ -498,11 +509,9 @@ impl Write<'_> {
     /// they yield one that the row is not to have, it lists all, and says so.
     #[inline]
     fn linked_by(&self, rules: &IndexRules, value: NewRow<'_>, entries: &IndexEntries) -> Value {
-        let keys = || entries.iter().map(|(key, _)| key);
         if codec::takes_shortcuts()
             && let Some(fields) = value.drafted_fields()
-            && let Some(yielded) = rules.count_yielded(self.row, fields, |key| keys().any(|own| own == key))
-            && yielded == entries.values().filter(|entry| entry.kind != Kind::Share).count()
+            && rules.plainly_yield(self.row, fields, entries)
         {
             let shares = entries.iter().filter(|(_, entry)| entry.kind == Kind::Share);
             return value.linked(self.expiry, shares.map(|(link, _)| link));

@@ -52,6 +52,11 @@ impl Evaluation<'_> {
 
     #[cold]
     pub(super) fn meet_locks(&mut self, key: &Key) -> Result<(), Abort> {
+        let is_in = |table: &String| matches!(key.as_bytes().strip_prefix(table.as_bytes()), Some([0, ..]));
+        // A step mostly touches the same few tables for each row.
+        if matches!(self.locks.as_deref(), Some(Locks::Taken(tables)) if tables.iter().any(is_in)) {
+            return Ok(());
+        }
         let Some(table) = name_in(key.as_bytes()).filter(|name| !name.starts_with(OWN_PREFIX)) else {
             return Ok(());
         };

@@ -18,6 +18,8 @@ pub use write_set::WriteSet;
 pub use readable::push_hex;
 
 use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
 
 use bincode::de::{BorrowDecoder, Decoder, read::Reader};
 use bincode::enc::Encoder;
@@ -75,6 +77,19 @@ impl Value {
     #[allow(clippy::len_without_is_empty, reason = "only sizes are added up")]
     pub fn len(&self) -> usize {
         self.0.len()
+    }
+
+    /// These bytes of `whole`, without a copy. The value keeps all of `whole` in memory.
+    #[inline]
+    pub fn within(whole: &Arc<[u8]>, range: Range<usize>) -> Self {
+        Self(ByteString::within(whole, range))
+    }
+
+    /// Must come before a value that a scan has found is kept for long, because it may lie
+    /// [within](Self::within) a much larger block of the store.
+    #[inline]
+    pub fn detach(&mut self) {
+        self.0.detach();
     }
 
     /// Up to so many bytes lie in place and need no allocation.

@@ -7,6 +7,7 @@ use serde::de::{Error, MapAccess, Visitor};
 use serde::ser::{SerializeMap, Serializer};
 
 use super::Value;
+use super::string::ByteString;
 
 /// The name that stands before the digits.
 const HEX: &str = "hex";
@@ -14,13 +15,27 @@ const HEX: &str = "hex";
 impl Value {
     /// The bytes in hexadecimal, two digits for each.
     pub fn hex(&self) -> String {
-        hex::encode(self.as_bytes())
+        let mut digits = Vec::new();
+        push_hex(self.as_bytes(), &mut digits);
+        String::from_utf8(digits).expect("digits are ASCII")
     }
 
     /// The value whose bytes these digits are. Returns `None` if there is any other character, or
     /// half a byte.
     pub fn from_hex(digits: &str) -> Option<Self> {
-        hex::decode(digits).ok().map(Self::new)
+        let string = ByteString::filled(digits.len() / 2, |bytes| hex::decode_to_slice(digits, bytes));
+        string.ok().map(Self)
+    }
+}
+
+/// Appends two digits for each byte. The compiler turns this loop into vector instructions, which
+/// it cannot do for a table of digits.
+pub fn push_hex(bytes: &[u8], out: &mut Vec<u8>) {
+    let digit = |half: u8| half.wrapping_add(if half < 10 { b'0' } else { b'a' - 10 });
+    let start = out.len();
+    out.resize(start + 2 * bytes.len(), 0);
+    for (pair, byte) in out[start..].as_chunks_mut::<2>().0.iter_mut().zip(bytes) {
+        *pair = [digit(byte >> 4), digit(byte & 0xF)];
     }
 }
 
@@ -70,6 +85,7 @@ mod tests {
     #[test]
     fn hex_goes_there_and_back_and_nothing_else_is_taken_for_it() {
         let all = Value::new((0..=255).collect::<Vec<u8>>());
+        assert_eq!(all.hex(), hex::encode(&all));
         assert_eq!(Value::from_hex(&all.hex()), Some(all));
         assert_eq!(Value::from_hex(""), Some(Value::default()));
         assert_eq!(Value::from_hex("FfA0"), Some(Value::new([255, 160])));

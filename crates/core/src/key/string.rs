@@ -6,6 +6,7 @@
 
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The number of bytes that are kept in place. With them and their length, a string is no larger
@@ -19,6 +20,8 @@ pub(super) enum ByteString {
     Short { length: u8, bytes: [u8; SHORT_BYTES] },
     /// A string that is too long to lie in place.
     Long(Arc<[u8]>),
+    /// The same within a larger buffer, which it keeps alive.
+    Part { whole: Arc<[u8]>, start: u16, length: u32 },
 }
 
 const _: () = assert!(
@@ -37,6 +40,29 @@ impl ByteString {
                 Self::Short { length, bytes }
             }
             None => Self::Long(given.into()),
+        }
+    }
+
+    /// These bytes of `whole`, which are copied only if they are few.
+    #[inline]
+    pub(super) fn within(whole: &Arc<[u8]>, range: Range<usize>) -> Self {
+        let bytes = &whole[range.clone()];
+        match (u16::try_from(range.start), u32::try_from(bytes.len())) {
+            (Ok(start), Ok(length)) if bytes.len() > SHORT_BYTES => {
+                let whole = Arc::clone(whole);
+                Self::Part { whole, start, length }
+            }
+            _ => Self::new(bytes),
+        }
+    }
+
+    /// Copies its bytes if they are the lesser part of the buffer that it keeps alive.
+    #[inline]
+    pub(super) fn detach(&mut self) {
+        if let Self::Part { whole, length, .. } = self
+            && (*length as usize) < whole.len() / 2
+        {
+            *self = Self::Long(self.as_bytes().into());
         }
     }
 
@@ -60,6 +86,7 @@ impl ByteString {
         match self {
             Self::Short { length, .. } => usize::from(*length),
             Self::Long(shared) => shared.len(),
+            Self::Part { length, .. } => *length as usize,
         }
     }
 
@@ -68,6 +95,11 @@ impl ByteString {
         match self {
             Self::Short { length, bytes } => &bytes[..usize::from(*length)],
             Self::Long(shared) => shared,
+            Self::Part { whole, start, length } => {
+                // The range was checked. Indexing would add the code of a panic to every caller.
+                let start = usize::from(*start);
+                whole.get(start..start + *length as usize).unwrap_or(&[])
+            }
         }
     }
 }
@@ -103,10 +135,18 @@ impl PartialEq for ByteString {
                 },
             ) => length == other_length && bytes == other_bytes,
             (Self::Long(one), Self::Long(other)) => Arc::ptr_eq(one, other) || one[..] == other[..],
-            // The length alone decides where the bytes lie.
-            _ => false,
+            // The length alone decides whether the bytes lie in place.
+            (Self::Short { .. }, _) | (_, Self::Short { .. }) => false,
+            _ => have_same_bytes(self, other),
         }
     }
+}
+
+/// It is not inlined, because keys are compared in many places and are never parts.
+#[inline(never)]
+fn have_same_bytes(one: &ByteString, other: &ByteString) -> bool {
+    let (one, other) = (one.as_bytes(), other.as_bytes());
+    std::ptr::eq(one, other) || one == other
 }
 
 impl Eq for ByteString {}
@@ -184,6 +224,27 @@ mod tests {
                     "{one:?} and {other:?}"
                 );
             }
+        }
+    }
+
+    #[test]
+    fn a_part_is_like_a_copy_and_keeps_its_buffer_only_if_it_is_most_of_it() {
+        let whole: Arc<[u8]> = (0..140_000).map(|number| (number % 251) as u8).collect();
+        for (range, is_shared, stays_shared) in [
+            (5..5 + SHORT_BYTES, false, false),
+            (5..6 + SHORT_BYTES, true, false),
+            (70_000..70_100, false, false),
+            (9..140_000, true, true),
+        ] {
+            let copy = ByteString::new(&whole[range.clone()]);
+            let other = ByteString::within(&whole, range.start - 1..range.end - 1);
+            let mut part = ByteString::within(&whole, range);
+            assert!(part == copy && part != other && part.cmp(&other) == copy.cmp(&other));
+            drop(other);
+            assert_eq!((part.len(), Arc::strong_count(&whole) > 1), (copy.len(), is_shared));
+            part.detach();
+            assert_eq!(Arc::strong_count(&whole) > 1, stays_shared);
+            assert_eq!(part.as_bytes(), copy.as_bytes());
         }
     }
 

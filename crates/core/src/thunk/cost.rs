@@ -206,3 +206,65 @@ impl<'a> Metered<'a> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+    use crate::codec::without_shortcuts;
+    use crate::time::at;
+
+    /// The keys 0 to 9, and how many single keys were read.
+    #[derive(Default)]
+    struct Digits {
+        has_groups: bool,
+        gets: Cell<usize>,
+    }
+
+    fn digits() -> impl Iterator<Item = (Key, Versioned)> {
+        (0..10_u8).map(|digit| {
+            let found = Versioned {
+                timestamp: at(digit.into()),
+                value: Value::new(vec![digit; digit.into()]),
+            };
+            (Key::new([digit]), found)
+        })
+    }
+
+    impl View for Digits {
+        fn get(&self, key: &Key) -> Option<Versioned> {
+            self.gets.update(|gets| gets + 1);
+            digits().find(|(other, _)| other == key).map(|(_, found)| found)
+        }
+
+        fn scan(&self, range: &KeyRange, portion: Portion, _: Direction) -> Vec<(Key, Versioned)> {
+            portion.of(digits().filter(|(key, _)| range.contains(key)))
+        }
+
+        fn has_groups(&self) -> bool {
+            self.has_groups
+        }
+    }
+
+    #[test]
+    fn a_read_of_a_scanned_key_finds_and_costs_the_same_without_asking_the_view() {
+        let read = |has_groups| {
+            let view = Digits {
+                has_groups,
+                ..Digits::default()
+            };
+            let mut metered = Metered::new(&view, 0);
+            metered.keeps_scans = true;
+            let range = KeyRange::from(Key::new([3]));
+            metered.scan_values(&range, 4, Direction::Forward).unwrap();
+            let found = Vec::from_iter((0..12).map(|digit| metered.get(&Key::new([digit])).unwrap()));
+            ((found, metered.cost()), view.gets.get())
+        };
+        let (results, gets) = read(false);
+        assert_eq!(gets, 12 - 4);
+        assert_eq!(read(true), (results.clone(), 12));
+        let _general = without_shortcuts();
+        assert_eq!(read(false), (results, 12));
+    }
+}

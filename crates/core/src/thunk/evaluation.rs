@@ -668,7 +668,10 @@ impl<'a> Evaluation<'a> {
 
     /// Writes a key that goes with one that the thunk may write, and lies in the same group.
     #[inline]
-    pub(super) fn write_unchecked(&mut self, key: &Key, value: Option<Value>) -> Result<(), Abort> {
+    pub(super) fn write_unchecked(&mut self, key: &Key, mut value: Option<Value>) -> Result<(), Abort> {
+        if let Some(value) = &mut value {
+            value.detach();
+        }
         let bytes = value.as_ref().map_or(0, |value| value.as_bytes().len());
         self.charge(ACCESS_COST + key.as_bytes().len() + bytes)?;
         if key.as_bytes().starts_with(INDEXES_PREFIX) {

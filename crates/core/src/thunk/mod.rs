@@ -36,6 +36,7 @@ mod repetition;
 mod reservation;
 mod resolve;
 pub mod running;
+mod scanned;
 mod schedule;
 pub mod schema;
 mod shown;

@@ -501,3 +501,40 @@ fn a_merge_that_takes_several_flushes_loses_nothing() {
         assert_eq!(found, (!is_deleted(number)).then_some(number as u8));
     }
 }
+
+#[test]
+fn long_scans_over_blocks_runs_and_layers_read_as_in_memory() {
+    let key = |number: u64| Key::new([&b"t\0"[..], &number.to_be_bytes()].concat());
+    let mut disk = open(&Memory::default());
+    let mut memory = MemoryVersions::default();
+    // The first two rounds become sorted runs, and the others stay in a layer.
+    let rounds = [(0..600, 1), (100..900, 37), (300..500, 11), (850..1_000, 1)];
+    for (place, (numbers, step)) in (1..).zip(rounds) {
+        for number in numbers.step_by(step) {
+            // Values lie in place, within a block, or at the end of a much larger one.
+            let length = if number % 97 == 0 { 9_000 } else { number * 7 % 120 };
+            let bytes = Vec::from_iter((0..length).map(|byte| (byte + number + place) as u8));
+            let value = ((number + place) % 53 != 0).then(|| Value::new(bytes));
+            disk.put(key(number), at(place), value.clone());
+            memory.put(key(number), at(place), value);
+        }
+        disk.set_evaluated(at(place).hlc);
+        if place <= 2 {
+            flush(&mut disk).expect("the medium does not fail");
+        }
+    }
+    for place in 1..=4 {
+        for (start, end) in [(0, 1_000), (15, 333), (590, 870)] {
+            let range = KeyRange::new(key(start), key(end));
+            for (entries, bytes) in [(usize::MAX, usize::MAX), (70, usize::MAX), (usize::MAX, 20_000)] {
+                for direction in [Direction::Forward, Direction::Backward] {
+                    let portion = Portion { entries, bytes };
+                    let found = disk.portion(&range, at(place), portion, direction);
+                    let expected = memory.portion(&range, at(place), portion, direction);
+                    assert!(found == expected, "{portion:?} of {range:?} at {place}, {direction:?}");
+                }
+            }
+        }
+        assert!((0..1_000).all(|number| disk.get(&key(number), at(place)) == memory.get(&key(number), at(place))));
+    }
+}

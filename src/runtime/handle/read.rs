@@ -42,7 +42,11 @@ impl Plimsoll {
     /// the question which snapshot a strict read sees. A read that takes longer than a snapshot is
     /// kept ends with [`SnapshotError::Collected`](plimsoll_engine::executor::SnapshotError::Collected).
     pub async fn read(&self, mode: ReadMode, query: Query) -> Result<Rows, ReadError> {
-        Ok(self.read_quickly(mode, &query).await?.0)
+        let (mut rows, _) = self.read_quickly(mode, &query).await?;
+        for (_, found) in rows.answer.ranges.iter_mut().flatten() {
+            found.value.detach();
+        }
+        Ok(rows)
     }
 
     /// The same, with [its horizon](super::shared::Shared::quickly).

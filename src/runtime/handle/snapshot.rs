@@ -1,8 +1,8 @@
 //! Many reads of one snapshot, and reads that are too large for memory.
 
-use std::collections::VecDeque;
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::vec;
 
 use futures_util::stream::{Stream, try_unfold};
 use serde::de::DeserializeOwned;
@@ -36,7 +36,7 @@ pub struct Snapshot {
 pub struct Entries {
     snapshot: Snapshot,
     pages: Pages,
-    ready: VecDeque<(Key, Versioned)>,
+    ready: vec::IntoIter<(Key, Versioned)>,
 }
 
 /// The rows of a table, one after the other. At most one page of them is in memory.
@@ -251,7 +251,7 @@ impl Snapshot {
         Entries {
             snapshot: self.clone(),
             pages: Pages::new(ReadMode::At(self.at), Query::scan(scan)),
-            ready: VecDeque::new(),
+            ready: vec::IntoIter::default(),
         }
     }
 }
@@ -276,15 +276,26 @@ impl Entries {
     /// Like those of [`Plimsoll::read`]. The next call tries again from the same place.
     pub async fn next(&mut self) -> Result<Option<(Key, Versioned)>, ReadError> {
         loop {
-            if let Some(entry) = self.ready.pop_front() {
-                return Ok(Some(entry));
+            if let Some((key, mut found)) = self.ready.next() {
+                found.value.detach();
+                return Ok(Some((key, found)));
             }
-            let Some(page) = self.pages.next(&self.snapshot.database).await? else {
-                self.snapshot.leases = None;
+            if !self.read_page().await? {
                 return Ok(None);
-            };
-            self.ready.extend(page.found.ranges.into_iter().flatten());
+            }
         }
+    }
+
+    /// Replaces the page, all of which was returned. Returns `false` after the last one.
+    async fn read_page(&mut self) -> Result<bool, ReadError> {
+        self.ready = vec::IntoIter::default();
+        let Some(mut page) = self.pages.next(&self.snapshot.database).await? else {
+            self.snapshot.leases = None;
+            return Ok(false);
+        };
+        // The query has one range.
+        self.ready = page.found.ranges.pop().unwrap_or_default().into_iter();
+        Ok(true)
     }
 }
 
@@ -308,7 +319,9 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> TableRows<K, V, I> {
     /// Like those of [`Plimsoll::rows`]. The next call goes on from the same place. It skips an
     /// entry that was not a row of the table.
     pub async fn next(&mut self) -> Result<Option<(K, V)>, ReadError> {
-        self.mistake.take().map_or(Ok(()), Err)?;
+        if let Some(mistake) = self.mistake.take() {
+            return Err(mistake.into());
+        }
         if self.may_be_migrating {
             let (database, at) = (&self.entries.snapshot.database, self.entries.snapshot.at);
             database
@@ -316,13 +329,17 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> TableRows<K, V, I> {
                 .await?;
             self.may_be_migrating = false;
         }
-        while let Some((key, found)) = self.entries.next().await? {
-            let (key, value) = self.table.decode_row(&key, &found.value)?;
-            if self.table.is_seen(key.borrowed(), &value, self.entries.snapshot.at) {
-                return Ok(Some((key, value)));
+        loop {
+            for (key, found) in self.entries.ready.by_ref() {
+                let (key, value) = self.table.decode_row(&key, &found.value)?;
+                if self.table.is_seen(key.borrowed(), &value, self.entries.snapshot.at) {
+                    return Ok(Some((key, value)));
+                }
+            }
+            if !self.entries.read_page().await? {
+                return Ok(None);
             }
         }
-        Ok(None)
     }
 
     /// The same rows as a stream, which ends after the first error.

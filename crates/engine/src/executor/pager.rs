@@ -195,19 +195,26 @@ impl Pager {
                 entries: ENTRIES_AT_ONCE.min(scan.limit - entries.len()),
                 bytes: (self.full.min(self.room) - self.taken).max(1),
             };
-            let step = view.scan(&rest, portion, scan.direction);
+            let mut step = view.scan(&rest, portion, scan.direction);
             has_more = portion.is_filled_by(&step);
             if let Some((last, _)) = step.last() {
                 rest = rest.beyond(last, scan.direction);
             }
-            entries.reserve(step.len());
-            for entry in step {
-                if !self.is_shown(&entry.0, &entry.1) {
-                    continue;
-                } else if !self.take(Portion::bytes_of(&entry)) {
+            let mut fits = true;
+            step.retain(|entry| {
+                if !fits || !self.is_shown(&entry.0, &entry.1) {
                     return false;
                 }
-                entries.push(entry);
+                fits = self.take(Portion::bytes_of(entry));
+                fits
+            });
+            if entries.is_empty() {
+                *entries = step;
+            } else {
+                entries.append(&mut step);
+            }
+            if !fits {
+                return false;
             }
         }
         true
@@ -218,11 +225,13 @@ impl Pager {
         self.live_at.is_none_or(|now| !is_expired_row(key, &found.value, now))
     }
 
+    #[inline]
     fn is_full(&self) -> bool {
         self.taken >= self.full
     }
 
     /// Takes an entry of so many bytes, if there is room for it.
+    #[inline]
     fn take(&mut self, bytes: usize) -> bool {
         let taken = self.taken.saturating_add(ENTRY_BYTES + bytes);
         let fits = taken <= self.room && !self.is_full();

@@ -11,7 +11,9 @@ use std::sync::Arc;
 
 use super::name::{add_content, count_while, cut, is_row};
 use super::row::Row;
+use crate::chain::Version;
 use crate::touch::front_of;
+use plimsoll_core::key::Value;
 
 /// A block ends with the first row that makes it as large as this.
 pub(super) const BLOCK_BYTES: usize = 4 << 10;
@@ -100,6 +102,23 @@ impl Block {
             name: &self.bytes[span.name..span.content],
             content: &self.bytes[span.content..span.end],
         }
+    }
+
+    /// The version in a row. A value that is most of the block shares its memory.
+    #[inline]
+    pub(super) fn version(&self, span: RowSpan) -> Version {
+        let row = self.row_in(span);
+        let owned = |value: &[u8]| match value.len() > self.bytes.len() / 2 {
+            true => self.shared_value(span),
+            false => Value::new(value),
+        };
+        (row.at(), row.value().map(owned))
+    }
+
+    /// The value of a row that is no deletion, in the memory of the block.
+    #[inline]
+    pub(super) fn shared_value(&self, span: RowSpan) -> Value {
+        Value::within(&self.bytes, span.content + 1..span.end)
     }
 
     /// Loads the beginning of a row, see [`touch`](crate::touch::touch).

@@ -3,15 +3,23 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::block::{Block, RowSpan};
+use super::block::{BLOCK_BYTES, Block, RowSpan};
 use super::file::RunFile;
-use super::name::{compare_keys, cut, is_upto};
-use super::row::Row;
+use super::name::{compare_keys, cut, is_upto, precedes};
 use super::run::{Part, Run};
 use super::section::Section;
-use crate::StoreError;
-use plimsoll_core::key::{Direction, Key, KeyRange};
+use crate::chain::Version;
+use crate::{Portion, StoreError};
+use plimsoll_core::key::{Direction, Key, KeyRange, Value};
 use plimsoll_core::time::Timestamp;
+use plimsoll_core::transaction::Versioned;
+
+/// A scan copies the values of so many entries. Later ones share the memory of their blocks, of
+/// which the scan then returns most rows anyway.
+const COPIED_ENTRIES: usize = 8;
+
+/// A larger block ends with a long value, which the short ones must not keep in memory.
+const SHARED_BLOCK_BYTES_MAX: usize = 2 * BLOCK_BYTES;
 
 /// Stands at one key of a range.
 pub(crate) struct KeyCursor {
@@ -127,13 +135,9 @@ impl KeyCursor {
         }
     }
 
-    /// What `read` makes of the newest version of its `key` at or below `at`.
+    /// The newest version of its `key` at or below `at`.
     #[inline]
-    pub(crate) fn reached<T>(
-        &self,
-        (key, at): (&[u8], Timestamp),
-        read: impl FnOnce(Row<'_>) -> T,
-    ) -> Result<Option<T>, StoreError> {
+    pub(crate) fn reached(&self, (key, at): (&[u8], Timestamp)) -> Result<Option<Version>, StoreError> {
         if let Position::Row {
             number,
             block,
@@ -148,40 +152,57 @@ impl KeyCursor {
             };
             let is_newest = !self.is_forward || next().is_none_or(|next| !is_upto(next, key, at));
             if is_newest && row.at() <= at {
-                return Ok(Some(read(row)));
+                return Ok(Some(block.version(*span)));
             }
         }
         let found = self.file.find(&self.section, (key, at))?;
-        Ok(found.map(|(block, row)| read(block.row(row))))
+        Ok(found.map(|(block, row)| block.version(block.span(row))))
     }
 
-    /// Moves forward over the keys below `limit` that have a single version, which is a value at or
-    /// below `at`, for as long as `take` takes them. It stays within its block.
+    /// Moves over the keys before `limit` that have a single version, which is a value at or below
+    /// `at`, and adds them to `entries`. It stays within its block and `portion`, and returns the
+    /// bytes that it has added.
     #[inline]
     pub(crate) fn take_sole(
         &mut self,
         (at, limit): (Timestamp, Option<&[u8]>),
-        mut take: impl FnMut(&[u8], Timestamp, &[u8]) -> bool,
-    ) {
+        portion: Portion,
+        entries: &mut Vec<(Key, Versioned)>,
+    ) -> usize {
+        let direction = self.direction();
+        let (is_forward, bound) = (self.is_forward, self.bound.as_ref());
         let Position::Row { block, place, span, .. } = &mut self.position else {
-            return;
+            return 0;
         };
-        let limit = limit.into_iter().chain(self.bound.as_ref().map(Key::as_bytes)).min();
-        let last_key = block.key(block.rows() - 1);
-        let limit = limit.filter(|limit| compare_keys(limit, last_key).is_le());
-        let mut row = block.row_in(*span);
-        while *place + 1 < block.rows() {
-            let next_span = block.span(*place + 1);
+        let is_wanted =
+            |key: &[u8]| limit.is_none_or(|limit| precedes(key, limit, direction)) && is_within(key, bound, is_forward);
+        let (last, step) = if is_forward { (block.rows() - 1, 1) } else { (0, -1) };
+        let are_all_wanted = is_wanted(block.key(last));
+        let shared_from = if block.bytes() <= SHARED_BLOCK_BYTES_MAX {
+            COPIED_ENTRIES
+        } else {
+            usize::MAX
+        };
+        let (mut row, mut bytes) = (block.row_in(*span), 0);
+        for _ in 0..portion.entries.min(place.abs_diff(last)) {
+            let next_place = place.wrapping_add_signed(step);
+            let next_span = block.span(next_place);
             let (next, key, timestamp) = (block.row_in(next_span), row.key(), row.at());
-            let is_sole = timestamp <= at
-                && compare_keys(key, next.key()).is_ne()
-                && limit.is_none_or(|limit| compare_keys(key, limit).is_lt());
-            if !is_sole || !row.value().is_some_and(|value| take(key, timestamp, value)) {
+            let is_sole = timestamp <= at && compare_keys(key, next.key()).is_ne();
+            let is_taken = is_sole && bytes < portion.bytes && (are_all_wanted || is_wanted(key));
+            let Some(value) = row.value().filter(|_| is_taken) else {
                 break;
-            }
-            (*place, *span, row) = (*place + 1, next_span, next);
+            };
+            bytes += key.len() + value.len();
+            let value = match entries.len() >= shared_from {
+                true => block.shared_value(*span),
+                false => Value::new(value),
+            };
+            entries.push((Key::new(key), Versioned { timestamp, value }));
+            (*place, *span, row) = (next_place, next_span, next);
         }
         self.keep_within_range();
+        bytes
     }
 
     /// Moves past all versions of its `key`.
@@ -257,11 +278,7 @@ impl KeyCursor {
     fn leave(&mut self, blocks: Range<usize>) -> Result<(), StoreError> {
         let edge = Some(if self.is_forward { blocks.end } else { blocks.start });
         let edge = edge.filter(|edge| *edge < self.section.blocks() && self.is_within(self.section.index.key(*edge)));
-        let direction = if self.is_forward {
-            Direction::Forward
-        } else {
-            Direction::Backward
-        };
+        let direction = self.direction();
         self.position = Position::End;
         edge.and_then(|edge| edge.checked_sub(usize::from(!self.is_forward)))
             .map_or(Ok(()), |next| {
@@ -288,10 +305,16 @@ impl KeyCursor {
     }
 
     #[inline]
+    fn direction(&self) -> Direction {
+        match self.is_forward {
+            true => Direction::Forward,
+            false => Direction::Backward,
+        }
+    }
+
+    #[inline]
     fn is_within(&self, key: &[u8]) -> bool {
-        self.bound
-            .as_ref()
-            .is_none_or(|bound| compare_keys(key, bound.as_bytes()).is_lt() == self.is_forward)
+        is_within(key, self.bound.as_ref(), self.is_forward)
     }
 
     #[inline]
@@ -300,4 +323,10 @@ impl KeyCursor {
             self.position = Position::End;
         }
     }
+}
+
+/// Whether a scan towards this bound of its range has not left the range at `key`.
+#[inline]
+fn is_within(key: &[u8], bound: Option<&Key>, is_forward: bool) -> bool {
+    bound.is_none_or(|bound| compare_keys(key, bound.as_bytes()).is_lt() == is_forward)
 }

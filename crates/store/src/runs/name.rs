@@ -9,6 +9,7 @@ use std::cmp::Ordering;
 use std::hint::select_unpredictable;
 
 use plimsoll_core::id::NodeId;
+use plimsoll_core::key::Direction;
 use plimsoll_core::time::{Hlc, Timestamp};
 
 /// Bytes of a timestamp in the name of a row.
@@ -94,6 +95,15 @@ pub(crate) fn compare_keys(left: &[u8], right: &[u8]) -> Ordering {
     // The last word overlaps the one before, whose bytes are equal.
     let word = |bytes: &[u8]| u64::from_be_bytes(*bytes[last..].first_chunk().expect("eight bytes follow"));
     (word(left), left.len()).cmp(&(word(right), right.len()))
+}
+
+/// Whether a scan in this direction comes to `key` before it comes to `other`.
+#[inline]
+pub(crate) fn precedes(key: &[u8], other: &[u8], direction: Direction) -> bool {
+    match direction {
+        Direction::Forward => compare_keys(key, other).is_lt(),
+        Direction::Backward => compare_keys(key, other).is_gt(),
+    }
 }
 
 /// How many of `places` ordered places satisfy `is_before`, from the first one on. No place behind

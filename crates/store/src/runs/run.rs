@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use super::block::Block;
 use super::cache::BlockCache;
 use super::file::{FileEntry, FileIndex, RunFile};
 use super::filter::hash_of;
@@ -10,6 +11,7 @@ use super::name::compare_keys;
 use super::row::Row;
 use super::section::Section;
 use crate::StoreError;
+use crate::chain::Version;
 use crate::disk::Disk;
 use crate::sizes::TableSizes;
 use plimsoll_core::encoding::{Decode, Encode};
@@ -263,13 +265,23 @@ impl Run {
         (key, at): (&[u8], Timestamp),
         read: impl FnOnce(Row<'_>) -> T,
     ) -> Result<Option<T>, StoreError> {
+        Ok(Self::locate(runs, (key, at))?.map(|(block, row)| read(block.row(row))))
+    }
+
+    /// The same for the version in that row.
+    pub(crate) fn version(runs: &[Arc<Self>], (key, at): (&[u8], Timestamp)) -> Result<Option<Version>, StoreError> {
+        Ok(Self::locate(runs, (key, at))?.map(|(block, row)| block.version(block.span(row))))
+    }
+
+    #[inline(always)]
+    fn locate(runs: &[Arc<Self>], (key, at): (&[u8], Timestamp)) -> Result<Option<(Block, usize)>, StoreError> {
         let hash = hash_of(key);
         for run in runs {
             let part = run.part_for(key);
             if let Some(section) = part.section_with(key, hash)?
-                && let Some((block, row)) = part.file.find(&section, (key, at))?
+                && let found @ Some(_) = part.file.find(&section, (key, at))?
             {
-                return Ok(Some(read(block.row(row))));
+                return Ok(found);
             }
         }
         Ok(None)

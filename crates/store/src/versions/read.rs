@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::super::chain::Version;
 use super::super::gaps::Slot;
-use super::super::runs::{FRONT, KeyCursor, Reading, Row, Rows, Run, compare_keys, row_name};
+use super::super::runs::{FRONT, KeyCursor, Reading, Row, Rows, Run, compare_keys, precedes, row_name};
 use super::super::{OutcomeVisitor, Portion, StoreError, VersionVisitor, hurry};
 use super::arena::{Borrowed, owned};
 use super::erasure::{Erasure, add_deletions};
@@ -17,6 +17,10 @@ use plimsoll_core::key::Direction;
 use plimsoll_core::key::{Key, KeyRange, Value};
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::{Ended, Versioned};
+
+/// A stretch takes expired rows too, which the scan may otherwise skip. So one in a layer ends
+/// after about as many rows as one in a block.
+const LAYER_STRETCH_MAX: usize = 64;
 
 /// Versions in memory with their keys, in the order of the keys.
 pub(super) type InMemory<'a> = Box<dyn Iterator<Item = (&'a [u8], Borrowed<'a>)> + 'a>;
@@ -39,7 +43,7 @@ pub(super) fn reached_on_disk(
     at: Timestamp,
 ) -> Result<Option<(Timestamp, Option<Value>)>, StoreError> {
     // The versions of a key in a newer run are newer.
-    Run::find(&reader.versions, (key.as_bytes(), at), version_of)
+    Run::version(&reader.versions, (key.as_bytes(), at))
 }
 
 #[inline]
@@ -55,6 +59,31 @@ pub(super) struct Slots<'a> {
     on_disk: Vec<KeyCursor>,
     at: Timestamp,
     direction: Direction,
+}
+
+/// One of the sequences of keys that a scan merges.
+enum Source<'s, 'a> {
+    Layer(&'s mut Peekable<InMemory<'a>>),
+    Run(&'s mut KeyCursor),
+}
+
+impl<'s> Source<'s, '_> {
+    /// Its next key, if it has any left.
+    #[inline]
+    fn key(&mut self) -> Option<&[u8]> {
+        match self {
+            Self::Layer(layer) => Some(layer.peek()?.0),
+            Self::Run(cursor) => cursor.key(),
+        }
+    }
+
+    #[inline]
+    fn into_key(self) -> Option<&'s [u8]> {
+        match self {
+            Self::Layer(layer) => Some(layer.peek()?.0),
+            Self::Run(cursor) => cursor.key(),
+        }
+    }
 }
 
 impl<'a> Slots<'a> {
@@ -77,40 +106,57 @@ impl<'a> Slots<'a> {
         })
     }
 
-    /// Moves entries into `entries` for as long as one block of one sorted run has the next keys,
-    /// which is the usual case. Returns their bytes.
+    /// Moves entries into `entries` for as long as one layer, or one block of one sorted run, has
+    /// the next keys to itself, which is the usual case. Returns their bytes.
     pub(super) fn take_stretch(
         &mut self,
         portion: Portion,
         entries: &mut Vec<(Key, Versioned)>,
     ) -> Result<usize, StoreError> {
-        if self.direction == Direction::Backward || portion.entries == 0 {
+        if portion.entries == 0 {
             return Ok(0);
         }
-        let (mut leader, mut limit) = (None::<&mut KeyCursor>, None::<&[u8]>);
-        let mut note = |key| limit = Some(limit.map_or(key, |limit| limit.min(key)));
-        for cursor in self.on_disk.iter_mut().filter(|cursor| cursor.key().is_some()) {
-            let is_lower = leader.as_ref().is_none_or(|leader| cursor.key() < leader.key());
-            let other: Option<&KeyCursor> = match is_lower {
-                true => leader.replace(cursor).map(|other| &*other),
-                false => Some(cursor),
-            };
-            other.and_then(KeyCursor::key).map(&mut note);
-        }
-        let heads = self.layers.iter_mut().filter_map(|layer| Some(layer.peek()?.0));
-        heads.for_each(note);
-        let (before, mut bytes) = (entries.len(), 0);
-        let take = |key: &[u8], timestamp, value: &[u8]| {
-            let has_room = entries.len() - before < portion.entries && bytes < portion.bytes;
-            if has_room {
-                bytes += key.len() + value.len();
-                let value = Value::new(value);
-                entries.push((Key::new(key), Versioned { timestamp, value }));
-            }
-            has_room
+        let direction = self.direction;
+        let in_layers = self.layers.iter_mut().map(Source::Layer);
+        let in_runs = self.on_disk.iter_mut().map(Source::Run);
+        let mut sources = in_layers.chain(in_runs);
+        let Some(mut leader) = sources.next() else {
+            return Ok(0);
         };
-        if let Some(leader) = leader {
-            leader.take_sole((self.at, limit), take);
+        // The first key of all other sources.
+        let mut limit = None::<&[u8]>;
+        for mut other in sources {
+            let Some(key) = other.key() else { continue };
+            if leader.key().is_none_or(|first| precedes(key, first, direction)) {
+                std::mem::swap(&mut leader, &mut other);
+            }
+            if let Some(key) = other.into_key()
+                && limit.is_none_or(|limit| precedes(key, limit, direction))
+            {
+                limit = Some(key);
+            }
+        }
+        let is_below_limit = |key: &[u8]| limit.is_none_or(|limit| precedes(key, limit, direction));
+        if !leader.key().is_some_and(is_below_limit) {
+            return Ok(0);
+        }
+        let (before, mut bytes) = (entries.len(), 0);
+        match leader {
+            Source::Run(cursor) => bytes = cursor.take_sole((self.at, limit), portion, entries),
+            Source::Layer(layer) => {
+                for _ in 0..portion.entries.min(LAYER_STRETCH_MAX) {
+                    let Some(&(key, (timestamp, Some(value)))) = layer.peek() else {
+                        break;
+                    };
+                    if bytes >= portion.bytes || !is_below_limit(key) {
+                        break;
+                    }
+                    bytes += key.len() + value.len();
+                    let value = Value::new(value);
+                    entries.push((Key::new(key), Versioned { timestamp, value }));
+                    layer.next();
+                }
+            }
         }
         hurry::spend(entries.len() - before).map(|()| bytes)
     }
@@ -128,7 +174,7 @@ impl<'a> Slots<'a> {
         for cursor in &mut self.on_disk {
             if cursor.key().is_some_and(|next| compare_keys(next, bytes).is_eq()) {
                 if seen.is_none() {
-                    seen = cursor.reached((bytes, self.at), version_of)?;
+                    seen = cursor.reached((bytes, self.at))?;
                 }
                 cursor.pass(bytes)?;
             }

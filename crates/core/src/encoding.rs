@@ -72,10 +72,30 @@ pub(crate) fn encode_list<T: Encode, E: Encoder>(list: &[T], encoder: &mut E) ->
 #[inline(always)]
 #[allow(unsafe_code, reason = "ASCII is UTF-8")]
 pub(crate) fn text_of(bytes: &[u8]) -> Result<&str, std::str::Utf8Error> {
-    match bytes.is_ascii() {
+    match is_ascii(bytes) {
         // SAFETY: every sequence of ASCII bytes is valid UTF-8.
         true => Ok(unsafe { str::from_utf8_unchecked(bytes) }),
         false => str::from_utf8(bytes),
+    }
+}
+
+/// Like the method of slices, which looks at each of the last seven bytes alone. Two
+/// pieces that overlap cover a short text.
+#[inline(always)]
+fn is_ascii(bytes: &[u8]) -> bool {
+    if let (Some(first), Some(last)) = (bytes.first_chunk(), bytes.last_chunk()) {
+        let mut bits = u64::from_ne_bytes(*first) | u64::from_ne_bytes(*last);
+        if bytes.len() > 16 {
+            let (Some(middle), ..=24) = (bytes[8..].first_chunk(), bytes.len()) else {
+                return bytes.is_ascii();
+            };
+            bits |= u64::from_ne_bytes(*middle);
+        }
+        bits & u64::from_ne_bytes([0x80; 8]) == 0
+    } else if let (Some(first), Some(last)) = (bytes.first_chunk(), bytes.last_chunk()) {
+        (u32::from_ne_bytes(*first) | u32::from_ne_bytes(*last)) & u32::from_ne_bytes([0x80; 4]) == 0
+    } else {
+        bytes.iter().all(u8::is_ascii)
     }
 }
 
@@ -134,6 +154,18 @@ mod tests {
     impl<Context> Decode<Context> for List {
         fn decode<D: Decoder<Context = Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
             decode_list(decoder).map(Self)
+        }
+    }
+
+    #[test]
+    fn no_byte_of_a_text_of_any_length_passes_for_ascii() {
+        for length in 0..40 {
+            assert!(is_ascii(&vec![0x7F; length]));
+            for position in 0..length {
+                let mut bytes = vec![b'a'; length];
+                bytes[position] = 0x80;
+                assert!(!is_ascii(&bytes), "byte {position} of {length}");
+            }
         }
     }
 

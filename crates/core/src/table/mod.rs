@@ -277,7 +277,7 @@ fn is_key_type(describe: fn(&mut Vec<u8>), stored: &[u8]) -> bool {
             is_same_name(own, stored)
         })
     }
-    matches!(stored, [only] if LAST.get() == (describe as usize, *only)) || ask(describe, stored)
+    matches!(stored, [only] if LAST.try_with(Cell::get) == Ok((describe as usize, *only))) || ask(describe, stored)
 }
 
 /// Fails if a stored value of `table` was written under another key type than `describe` gives.

@@ -102,6 +102,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         loop {
             let missing = limit - rows.len();
             let found = evaluation.scan(&rest, missing, direction)?;
+            rows.reserve(found.len());
             for (key, value) in &found {
                 let (key, value) = self.decode_row(key, value)?;
                 if evaluation.sees(self.end_of(key.borrowed(), &value)) {
@@ -149,13 +150,17 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
 #[doc(hidden)]
 impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
     /// Whether reads show a stored row at `now`.
+    #[inline]
     pub fn is_seen(&self, key: K::Borrowed<'_>, value: &V, now: Hlc) -> bool {
         self.end_of(key, value).is_none_or(|end| now < end)
     }
 
     /// When a row ends, if it does.
+    #[inline]
     pub fn end_of(&self, key: K::Borrowed<'_>, value: &V) -> Option<Hlc> {
-        if !self.has_rule() {
+        // A derived rule gives an end only by a field that it has declared for that.
+        let expires = |index: &Index| index.derived.as_ref().is_some_and(|derived| derived.expires);
+        if !I::HAS_ENTRIES && !self.declared.iter().any(expires) {
             return None;
         }
         let mut entries = IndexEntries::end_only();

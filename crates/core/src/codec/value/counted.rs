@@ -86,14 +86,14 @@ pub(crate) fn is_same_name(one: &[u8], other: &[u8]) -> bool {
     let length = one.len();
     if length != other.len() {
         false
+    } else if (4..=8).contains(&length) {
+        have_same_ends::<4>(one, other)
     } else if length > 8 {
         if length > 16 {
             one == other
         } else {
             have_same_ends::<8>(one, other)
         }
-    } else if length >= 4 {
-        have_same_ends::<4>(one, other)
     } else if length >= 2 {
         have_same_ends::<2>(one, other)
     } else {

@@ -83,8 +83,17 @@ impl<'a, 'de> Parts<'a, 'de> {
     /// Moves the reader to the next part, or to the end of the container.
     #[inline]
     pub(super) fn has_next(&mut self) -> Result<bool, Fault> {
+        if self.reader.is_compact || self.reader.shortcuts_above != 0 {
+            return self.has_next_of_any_kind();
+        }
+        // A long list is mostly one run of elements that look alike.
+        if let Some((left @ 1.., _)) = &mut self.again {
+            *left -= 1;
+            (self.reader.rest, self.count) = (self.last, self.count.wrapping_add(1));
+            return Ok(true);
+        }
         match self.reader.peek_tag() {
-            Some(tag) if tag != Tag::Again && self.is_in_place() && self.reader.shortcuts_above == 0 => {
+            Some(tag) if tag != Tag::Again && self.again.is_none() => {
                 let has_next = tag != Tag::End;
                 (self.last, self.count) = (self.reader.rest, self.count.wrapping_add(has_next.into()));
                 Ok(has_next)
@@ -158,8 +167,9 @@ impl<'a, 'de> Parts<'a, 'de> {
         if tag != Tag::Field as u8 {
             return None;
         }
-        let rest = if number & 0x81 == 0 {
-            let (stored, rest) = rest.split_at_checked(usize::from(number / 2))?;
+        // A byte with the highest bit, which begins a longer number, counts as negative here.
+        let rest = if isize::from(number.cast_signed()) == name.len().wrapping_mul(2).cast_signed() {
+            let (stored, rest) = rest.split_at_checked(name.len())?;
             is_same_name(stored, name.as_bytes()).then_some(rest)?
         } else {
             strip_reference(&reader.rest[1..], reader.description, name)?

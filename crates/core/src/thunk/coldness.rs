@@ -1,13 +1,18 @@
-//! Whether a query function has lately waited for the disk.
+//! Whether a query function has lately waited for the disk, or was too costly for its caller's
+//! thread.
 //!
 //! A function cannot be stopped at a cold read, so it waits where it runs. To spare callers'
-//! threads further waits, its next calls start on the pool.
+//! threads further waits, its next calls start on the pool. So does the call after a costly one,
+//! because a run that is stopped for its cost must begin again there.
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// After so many runs in a row without a wait, a function runs on its callers' threads again.
 const WARM_RUNS: u32 = 16;
+
+/// A query that costs more, which takes about a millisecond, does not run on its caller's thread.
+pub const LOCAL_COST_MAX: u64 = 1 << 20;
 
 thread_local! {
     /// How often this thread has waited for the disk.
@@ -47,6 +52,13 @@ impl Coldness {
         }
         result
     }
+
+    /// Notes the cost of a run on the pool, after it was [observed](Self::observe).
+    pub fn note_cost(&self, cost: u64) {
+        if cost > LOCAL_COST_MAX {
+            self.warm_runs_needed.fetch_max(1, Ordering::Relaxed);
+        }
+    }
 }
 
 #[cfg(test)]
@@ -65,5 +77,15 @@ mod tests {
             coldness.observe(|| ());
         }
         assert!(!coldness.is_cold());
+    }
+
+    #[test]
+    fn only_the_call_after_a_costly_run_starts_on_the_pool() {
+        let coldness = Coldness::default();
+        for (cost, is_cold) in [(LOCAL_COST_MAX + 1, true), (u64::MAX, true), (LOCAL_COST_MAX, false)] {
+            coldness.observe(|| ());
+            coldness.note_cost(cost);
+            assert_eq!(coldness.is_cold(), is_cold, "after a cost of {cost}");
+        }
     }
 }

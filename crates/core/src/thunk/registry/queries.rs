@@ -65,6 +65,7 @@ impl Registry {
         let (run, cost) = code
             .coldness
             .observe(|| Queried::run((&call.thunk, self.program(), seed), snapshot, code.cost_max(), run));
+        code.coldness.note_cost(cost);
         if let Some(meter) = code.meter.as_ref().filter(|_| !snapshot.1.is_abandoned()) {
             meter.count(run.result.as_ref().err(), cost);
         }

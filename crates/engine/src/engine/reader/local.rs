@@ -23,6 +23,7 @@ use crate::executor::{Lease, Pager, SnapshotError};
 use crate::replica::ReplicaState;
 use plimsoll_core::limits::{PAGE_BYTES_MAX, QUERY_PARTS_MAX};
 use plimsoll_core::query::{Query, ReadMode};
+use plimsoll_core::thunk::coldness::LOCAL_COST_MAX;
 use plimsoll_core::thunk::meter::Meter;
 use plimsoll_core::thunk::query::{Queried, query_id};
 use plimsoll_core::thunk::unwind::catch;
@@ -267,6 +268,3 @@ impl fmt::Debug for LocalReader {
         f.debug_tuple("LocalReader").field(&self.published).finish()
     }
 }
-
-/// A query that costs more, which takes about a millisecond, does not run on its caller's thread.
-const LOCAL_COST_MAX: u64 = 1 << 20;

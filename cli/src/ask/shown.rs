@@ -64,11 +64,19 @@ impl Form {
 /// Writes JSON on one line that is safe for a terminal: JSON itself escapes only some control characters.
 pub(crate) fn json_line(json: &serde_json::Value) -> String {
     let reorders_text = |letter| matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    let escaped = |letter: char| match letter.is_control() || reorders_text(letter) {
-        true => format!("\\u{:04x}", u32::from(letter)),
-        false => letter.to_string(),
-    };
-    json.to_string().chars().map(escaped).chain(["\n".to_owned()]).collect()
+    let text = serde_json::to_string(json).expect("its keys are texts");
+    // JSON has escaped the control characters below the space, so plain ASCII needs nothing more.
+    if text.is_ascii() && !text.contains('\x7f') {
+        return text + "\n";
+    }
+    let mut line = String::with_capacity(text.len() + 1);
+    for letter in text.chars() {
+        match letter.is_control() || reorders_text(letter) {
+            true => line += &format!("\\u{:04x}", u32::from(letter)),
+            false => line.push(letter),
+        }
+    }
+    line + "\n"
 }
 
 /// How values are printed.

@@ -14,6 +14,7 @@ use plimsoll::query::{ReadMode, Scan};
 use plimsoll::runtime::ReadError;
 use plimsoll::table::catalog::TABLES;
 use plimsoll::thunk::Registry;
+use plimsoll_core::key::push_hex;
 use plimsoll_core::table::put_rows::forms::{CellForm, RowForms};
 use plimsoll_core::table::put_rows::{Cause, PutRows, Rejected, Reply, Request};
 use plimsoll_http::typed::Typed;
@@ -86,6 +87,32 @@ pub(super) struct Row {
     pub(super) last: bool,
 }
 
+impl Row {
+    /// Appends its line, as `serde_json` writes it. Most of an export is hexadecimal digits, which
+    /// that would copy twice and search for characters to escape.
+    fn push_line(&self, out: &mut Vec<u8>) {
+        let push_bytes = |out: &mut Vec<u8>, bytes: &[u8]| match str::from_utf8(bytes) {
+            Ok(text) => serde_json::to_writer(out, text).expect("a vector takes any text"),
+            Err(_) => {
+                out.extend_from_slice(br#"{"hex":""#);
+                push_hex(bytes, out);
+                out.extend_from_slice(br#""}"#);
+            }
+        };
+        out.extend_from_slice(br#"{"key":"#);
+        push_bytes(out, self.key.as_bytes());
+        out.extend_from_slice(br#","value":"#);
+        push_bytes(out, self.value.as_bytes());
+        if self.first {
+            out.extend_from_slice(br#","first":true"#);
+        }
+        if self.last {
+            out.extend_from_slice(br#","last":true"#);
+        }
+        out.extend_from_slice(b"}\n");
+    }
+}
+
 pub(crate) fn run(arguments: &ExportArguments, thunks: &Registry) -> Result<(), Failure> {
     if arguments.format() != Format::Jsonl && arguments.tables.len() > 1 && arguments.out.is_none() {
         let why = "CSV needs a file for each table; pass --out DIR";
@@ -121,11 +148,10 @@ async fn export_keys(database: &Plimsoll, range: KeyRange) -> Result<(), Failure
             first: rows == 0,
             last: next.is_none(),
         };
-        let line = match output.is_terminal() {
-            true => json_line(&json!(row)),
-            false => serde_json::to_string(&row).expect("keys and values have a form in JSON") + "\n",
-        };
-        output.write(&line).await?;
+        match output.is_terminal() {
+            true => output.write(&json_line(&json!(row))).await?,
+            false => output.write_with(|out| row.push_line(out)).await?,
+        }
         rows += 1;
     }
     output.flush().await?;
@@ -269,4 +295,31 @@ fn report(rows: u64, leased: &Leased) {
 
 fn not_read(error: ReadError) -> Failure {
     Failure::Failed(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_is_what_serde_writes() {
+        let all = Vec::from_iter(0..=u8::MAX);
+        let strings: [&[u8]; 4] = [b"", "\"Zürich\\\n".as_bytes(), &all[..128], &all];
+        for (key, value) in strings.iter().flat_map(|key| strings.map(|value| (key, value))) {
+            for (first, last) in [(false, false), (true, false), (false, true), (true, true)] {
+                let row = Row {
+                    key: Key::new(key),
+                    value: Value::new(value),
+                    first,
+                    last,
+                };
+                let mut line = Vec::new();
+                row.push_line(&mut line);
+                assert_eq!(
+                    str::from_utf8(&line),
+                    Ok(&*(serde_json::to_string(&row).unwrap() + "\n"))
+                );
+            }
+        }
+    }
 }

@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 use crate::command::{Failure, print};
 
 /// How much is written at a time.
-const WRITE_BYTES: usize = 64 << 10;
+const WRITE_BYTES: usize = 256 << 10;
 
 pub(super) struct Output {
     /// With the name that it is to get. `None` is standard output.
@@ -59,7 +59,12 @@ impl Output {
 
     pub(super) async fn write(&mut self, text: &str) -> Result<(), Failure> {
         let text = if self.is_terminal { escaped(text) } else { text.into() };
-        self.pending.extend_from_slice(text.as_bytes());
+        self.write_with(|out| out.extend_from_slice(text.as_bytes())).await
+    }
+
+    /// Writes what `append` adds, and escapes none of it for a terminal.
+    pub(super) async fn write_with(&mut self, append: impl FnOnce(&mut Vec<u8>)) -> Result<(), Failure> {
+        append(&mut self.pending);
         if self.pending.len() >= WRITE_BYTES {
             self.flush().await?;
         }
@@ -67,14 +72,18 @@ impl Output {
     }
 
     pub(super) async fn flush(&mut self) -> Result<(), Failure> {
-        let bytes = std::mem::take(&mut self.pending);
+        let mut bytes = std::mem::take(&mut self.pending);
         match &mut self.file {
-            Some((file, path)) => file.write_all(&bytes).map_err(|error| failed(path, &error)),
-            // The reader may pause, and the snapshot's lease must be renewed meanwhile.
-            None => spawn_blocking(move || print(&bytes))
-                .await
-                .map_err(|error| Failure::Failed(error.to_string()))?,
+            Some((file, path)) => file.write_all(&bytes).map_err(|error| failed(path, &error))?,
+            None => {
+                // The reader may pause, and the snapshot's lease must be renewed meanwhile.
+                let printed = spawn_blocking(move || print(&bytes).map(|()| bytes)).await;
+                bytes = printed.map_err(|error| Failure::Failed(error.to_string()))??;
+            }
         }
+        bytes.clear();
+        self.pending = bytes;
+        Ok(())
     }
 
     /// Gives a file its name. All must have been flushed.

@@ -179,7 +179,7 @@ fn write_versions(
     } else {
         frozen.state.oldest
     };
-    for (key, chain) in layer.chains_from(None, oldest) {
+    for (key, mut chain) in layer.chains_from(None, oldest) {
         if let Some(geometry) = &geometry
             && (file.is_full(geometry.file_bytes) || cuts.first().is_some_and(|cut| cut.as_bytes() <= key))
         {
@@ -189,16 +189,22 @@ fn write_versions(
                 file = writing.begin_versions(layer.keys() as u64)?;
             }
         }
-        versions.extend(chain);
-        versions.reverse();
-        if let Some(retained) = retained.as_mut().filter(|_| versions.len() > 1) {
-            retained.add(key, &versions);
-            versions.drain(..versions.len() - 1);
+        let newest = chain.next().expect("a key has a version");
+        let mut kept = std::slice::from_ref(&newest);
+        if let Some(covered) = chain.next() {
+            versions.clear();
+            versions.extend([newest, covered]);
+            versions.extend(chain);
+            versions.reverse();
+            match &mut retained {
+                Some(retained) => retained.add(key, &versions),
+                None => kept = &versions,
+            }
         }
         // A deletion at or below the oldest snapshot is only needed to hide older rows. There are
         // no older rows below the first run.
         let is_void = |(at, value): &Borrowed<'_>| is_first && at.hlc <= frozen.oldest && value.is_none();
-        for (at, value) in versions.drain(..).skip_while(is_void) {
+        for (at, value) in kept.iter().copied().skip_while(is_void) {
             file.add(name.of(key, at), value)?;
             written += 1;
         }

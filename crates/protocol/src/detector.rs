@@ -66,14 +66,16 @@ pub(crate) struct Detector {
     compared_at: Monotonic,
     /// The last pause of this node, until another node is known to have run meanwhile.
     slept: Option<Duration>,
-    /// The coordinators of the root group, if this is another group. Only they may return.
+    /// The coordinators of the root group, if this is another group. Only they may stay or return.
     seated: Option<Vec<NodeId>>,
-    /// Whether this node has crashed in an epoch that an earlier crash had only just begun.
-    is_in_crash_loop: bool,
 }
 
 /// Two crashes within this time are a loop.
 const CRASH_LOOP_WITHIN: Duration = Duration::from_secs(10);
+
+/// A node that has run for this long is out of its crash loop. It exceeds the wait for a takeover,
+/// so that one comes however brief the outages are.
+pub const CRASH_LOOP_ENDS_AFTER: Duration = Duration::from_secs(3);
 
 /// Which nodes the [`Liveness`] tracks, and whether this detector decides that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -113,7 +115,6 @@ impl Detector {
             compared_at: now,
             slept: None,
             seated: None,
-            is_in_crash_loop: false,
         }
     }
 
@@ -139,7 +140,7 @@ impl Detector {
         *self = self.fresh(membership, now);
         self.renew(liveness, membership, now);
         if self.scope != Scope::Borrowed {
-            liveness.nodes = Liveness::new(liveness.nodes.keys(), now).nodes;
+            liveness.begin(now);
             for (node, signs) in self.signs.iter_mut() {
                 signs.is_unheard = *node != self.own && !membership.is_coordinator(*node);
             }
@@ -165,12 +166,14 @@ impl Detector {
         }
     }
 
-    /// Notes that this node has restarted in the epoch of the last decree. A node that always
-    /// returns before the others have agreed to remove it would stall them at every crash, so the
-    /// second time it removes itself, and gets a backoff like any other.
-    pub(crate) fn recall_crash(&mut self, decrees: &[Decree], now: Now) {
-        let is_recent_crash = |decree: &Decree| decree.only_renews() && age_of(decree, now) < CRASH_LOOP_WITHIN;
-        self.is_in_crash_loop = decrees.last().is_some_and(is_recent_crash);
+    /// Notes that this node has crashed in the epoch of the last decree, perhaps while it was
+    /// proposing the next one. A node that always returns before the others have agreed to remove
+    /// it would stall them at every crash, so the second time it removes itself, and gets a backoff
+    /// like any other.
+    pub(crate) fn recall_crash(&self, liveness: &mut Liveness, decrees: &[Decree], was_proposing: bool, now: Now) {
+        let is_recent = |decree: &&Decree| age_of(decree, now) < CRASH_LOOP_WITHIN;
+        let shows_crash = |decree: &Decree| decree.only_renews() || decree.suspended().contains(&self.own);
+        liveness.has_crashed_again = was_proposing || decrees.iter().rev().take_while(is_recent).any(shows_crash);
     }
 
     /// A detector that knows nothing of the streams of `membership`.
@@ -222,8 +225,9 @@ impl Detector {
             }
             if is_put_out {
                 signs.outings.push(now);
-                (signs.rests_from, signs.is_unheard) = (now, *node != self.own);
-                if self.is_borrowed()
+                (signs.rests_from, signs.is_unheard) = (known.rests_from.max(now), *node != self.own);
+                // A removal that only follows the root group's tells that group nothing.
+                if self.seated.as_ref().is_some_and(|seated| seated.contains(node))
                     && let Some(heard) = liveness.nodes.get_mut(node)
                 {
                     heard.dropped_at = Some(now);
@@ -290,6 +294,10 @@ impl Detector {
         coordinators: &[NodeId],
         profile: &Profile,
     ) -> usize {
+        if self.is_unreliable(liveness) && !coordinators.contains(&self.own) {
+            // Its attempt would outbid those of the healthy nodes, and may never be finished.
+            return ending.members.len() - 1;
+        }
         if self.seated.is_none() {
             return coordinators.iter().filter(|node| **node < self.own).count();
         }
@@ -305,6 +313,12 @@ impl Detector {
             .filter(|node| **node < self.own)
             .filter(is_able)
             .count()
+    }
+
+    /// Whether this node is likely to leave an attempt unfinished, by what it knows of itself.
+    pub(crate) fn is_unreliable(&self, liveness: &Liveness) -> bool {
+        let now = self.heard(liveness, self.own).at;
+        liveness.has_crashed_again || liveness.has_reported_fault(self.own, now)
     }
 
     /// Does not count a time as silence of other nodes.
@@ -365,8 +379,9 @@ impl Detector {
             if let Some(pause) = pause {
                 heard.steady_since = now;
                 // The node was silent for that long, and is alive nevertheless. So pauses may be
-                // this long here. A node that was away for longer has probably restarted.
-                if pause <= profile.suspect_after {
+                // this long here, unless it has restarted or was away for as long as that takes.
+                let has_restarted = heard.restarted_at.is_some_and(|at| now.since(at) < pause);
+                if pause <= profile.suspect_after && !has_restarted {
                     heard.pauses.note(pause, now);
                 }
             }
@@ -430,7 +445,24 @@ impl Detector {
         if !is_fit && let Some(signs) = self.signs.get_mut(&node) {
             // Its backoff begins again, since a fault that comes and goes would stall all commits
             // after each return.
-            signs.rests_from = now;
+            signs.rests_from = signs.rests_from.max(now);
+        }
+    }
+
+    /// Notes an incarnation of `node` that is later than any before. Its backoff begins again, and
+    /// in a crash loop only once that has ended. The node itself cannot be relied on to report the
+    /// loop, because it may have crashed before it learnt of its suspension.
+    pub(crate) fn on_new_run(&mut self, liveness: &mut Liveness, node: NodeId, run: u64, now: Monotonic) {
+        let Some(heard) = liveness.nodes.get_mut(&node) else {
+            return;
+        };
+        let Some(last_run) = heard.run.replace(run) else {
+            return;
+        };
+        let last_restart = heard.restarted_at.replace(now);
+        let is_loop = run - last_run > 1 || last_restart.is_some_and(|at| now.since(at) < CRASH_LOOP_WITHIN);
+        if let Some(signs) = self.signs.get_mut(&node) {
+            signs.rests_from = if is_loop { now.plus(CRASH_LOOP_ENDS_AFTER) } else { now };
         }
     }
 
@@ -540,19 +572,20 @@ impl Detector {
     }
 
     /// How long a pause of an active coordinator may be. Where machines are busy, all nodes make
-    /// pauses. The longest one is left out, or one for each node of an unresponsive minority, so
-    /// sick nodes get no more time because of their own pauses.
+    /// pauses. The longest one is left out, or one for each node of a sick minority, so sick nodes
+    /// get no more time because of their own pauses.
     pub(crate) fn patience(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> Duration {
         const FACTOR: u32 = 3;
         let mut pauses = SmallVec::<Duration, 9>::new();
-        let mut unresponsive = 0;
+        let mut sick = 0;
         for node in self.signs.keys() {
             pauses.push(self.heard(liveness, node).pauses.longest(now));
-            unresponsive += usize::from(!self.is_responsive(liveness, node, now, profile));
+            let is_responsive = self.is_responsive(liveness, node, now, profile);
+            sick += usize::from(!is_responsive || liveness.has_reported_fault(node, now));
         }
         pauses.sort_unstable_by_key(|pause| Reverse(*pause));
         let minority = pauses.len() - majority(pauses.len());
-        let left_out = unresponsive.min(minority).max(1);
+        let left_out = sick.min(minority).max(1);
         let usual = pauses.get(left_out).copied().unwrap_or_default();
         (usual * FACTOR).clamp(profile.suspect_after / 10, profile.suspect_after)
     }
@@ -674,10 +707,24 @@ impl Detector {
         lost.map(|(node, _)| *node).collect()
     }
 
+    /// The coordinators of this group that the root group has removed. They can issue nothing, but
+    /// would hold back this group's watermark, and end its epoch at each restart. There are none
+    /// unless a coordinator of the root group would be left.
+    fn unseated(&self, membership: &Membership, lost: &[NodeId]) -> Vec<NodeId> {
+        let Some(seated) = &self.seated else {
+            return Vec::new();
+        };
+        let coordinators = || self.coordinators(membership).map(|(node, _)| *node);
+        if !coordinators().any(|node| seated.contains(&node) && !lost.contains(&node)) {
+            return Vec::new();
+        }
+        coordinators().filter(|node| !seated.contains(node)).collect()
+    }
+
     /// The coordinators that this node would remove. Besides those that are lost, they are the
-    /// unresponsive ones, those without log space, and in the root group those that another group
-    /// has just removed: a front needs every group to issue, and only the root group's backoff
-    /// keeps it out of all.
+    /// unresponsive ones, and those without log space. A front needs every group to issue, so the
+    /// root group also removes one that another group has just removed, and the other groups follow
+    /// the root group, whose backoff then keeps it out of all.
     pub(crate) fn suspects(
         &self,
         liveness: &Liveness,
@@ -686,8 +733,16 @@ impl Detector {
         now: Monotonic,
         profile: &Profile,
     ) -> Vec<NodeId> {
-        let lost = self.lost(liveness, membership, is_fenced, now, profile);
-        if !liveness.has_pre_vote || is_fenced {
+        let mut lost = self.lost(liveness, membership, is_fenced, now, profile);
+        if !liveness.has_pre_vote {
+            return lost;
+        }
+        for node in self.unseated(membership, &lost) {
+            if node != self.own && !lost.contains(&node) {
+                lost.push(node);
+            }
+        }
+        if is_fenced {
             // The other reasons may hold at this node alone, so they need a majority's agreement.
             return lost;
         }
@@ -758,7 +813,8 @@ impl Detector {
         let mut removed = self.suspects(liveness, membership, is_fenced, now, profile);
         removed.retain(|suspect| may_remove(*suspect));
         let mut stay: BTreeSet<NodeId> = coordinators().filter(|node| !removed.contains(node)).collect();
-        if self.is_in_crash_loop && liveness.numbers_frames && stay.len() > 1 {
+        let must_leave = liveness.has_crashed_again || self.unseated(membership, &lost).contains(&self.own);
+        if must_leave && may_remove(self.own) && liveness.numbers_frames && stay.len() > 1 {
             stay.remove(&self.own);
         }
         let may_return = |node: &&NodeId| self.may_return(liveness, **node, membership, now, profile);
@@ -796,15 +852,15 @@ impl Detector {
             compared_at,
             slept,
             seated,
-            is_in_crash_loop,
         } = self;
-        (own, scope, compared_at, slept, seated, is_in_crash_loop).hash(state);
+        (own, scope, compared_at, slept, seated).hash(state);
         (
             liveness.active_since,
             liveness.forgiven_at,
             liveness.has_pre_vote,
             liveness.numbers_frames,
             liveness.is_log_full,
+            liveness.has_crashed_again,
             liveness.forgiven.saturating_sub(*forgiven),
         )
             .hash(state);

@@ -62,6 +62,8 @@ pub(crate) struct Start {
     pub(crate) has_doubt: bool,
     /// Whether earlier processes have left records that this one must not evaluate.
     pub(crate) has_stops: bool,
+    /// Whether the process before it ended while it knew that it was suspended as a coordinator.
+    pub(crate) was_suspended: bool,
 }
 
 /// The arguments of one step of the engine.
@@ -92,6 +94,7 @@ impl Context {
                 is_alone: root.all_members() == [root.id()],
                 has_doubt: false,
                 has_stops: false,
+                was_suspended: root.is_suspended(),
             },
             origin,
             unheard: root
@@ -172,6 +175,12 @@ impl Context {
             return PeerHealth::Absent;
         }
         self.root.health(node, now)
+    }
+
+    /// Whether `node` has its turn before this one, where several would propose the same. Healthy
+    /// nodes go in the order of their ids, and a sick one after all of them.
+    pub(crate) fn goes_first(&self, node: NodeId, now: Monotonic) -> bool {
+        self.health(node, now).is_healthy() && (node < self.id() || !self.health(self.id(), now).is_healthy())
     }
 
     pub(crate) fn note_silent_members(&mut self, now: Monotonic) {

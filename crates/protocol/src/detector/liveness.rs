@@ -37,6 +37,9 @@ pub(crate) struct Liveness {
     pub(crate) numbers_frames: bool,
     /// Whether the log of this process is out of space.
     pub(crate) is_log_full: bool,
+    /// Whether the crash before this start may have been the second within a short time. It holds
+    /// until the root group's epoch ends.
+    pub(super) has_crashed_again: bool,
 }
 
 /// What is known of one node.
@@ -59,6 +62,9 @@ pub(super) struct Heard {
     pub(super) one_way: Duration,
     /// Whether the machine says that nothing listens any more at the node's address.
     pub(super) is_gone: bool,
+    /// The number of its latest incarnation, and when that was seen to replace an earlier one.
+    pub(super) run: Option<u64>,
+    pub(super) restarted_at: Option<Monotonic>,
     /// When a group that owns keys has last removed it from its coordinators.
     pub(super) dropped_at: Option<Monotonic>,
     /// When it has last said that its log is out of space.
@@ -89,6 +95,7 @@ impl Liveness {
             has_pre_vote: false,
             numbers_frames: false,
             is_log_full: false,
+            has_crashed_again: false,
         };
         nodes.into_iter().for_each(|node| liveness.add(node, now));
         liveness
@@ -105,6 +112,20 @@ impl Liveness {
             ..Heard::default()
         };
         self.nodes.add(node, heard);
+    }
+
+    /// Forgets all signs of life, but not what the nodes have said of themselves.
+    pub(super) fn begin(&mut self, now: Monotonic) {
+        let fresh = Self::new(self.nodes.keys(), now).nodes;
+        let before = std::mem::replace(&mut self.nodes, fresh);
+        for (node, heard) in self.nodes.iter_mut() {
+            heard.fault_reported_at = before.get(node).and_then(|known| known.fault_reported_at);
+        }
+    }
+
+    /// The number of the latest incarnation of `node` that has greeted this one.
+    pub(crate) fn run_of(&self, node: NodeId) -> Option<u64> {
+        self.nodes.get(&node)?.run
     }
 
     /// The state for the next epoch, in which these nodes are listened to.
@@ -197,7 +218,7 @@ impl Liveness {
     }
 
     /// Whether a node has said recently that it cannot evaluate. It repeats that while it is true.
-    pub(super) fn has_reported_fault(&self, node: NodeId, now: Monotonic) -> bool {
+    pub(crate) fn has_reported_fault(&self, node: NodeId, now: Monotonic) -> bool {
         let reported_at = self.nodes.get(&node).and_then(|heard| heard.fault_reported_at);
         reported_at.is_some_and(|at| now.since(at) < FAULT_REPORT_LASTS)
     }

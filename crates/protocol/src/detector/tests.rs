@@ -606,3 +606,43 @@ fn a_removed_front_returns_to_a_group_only_once_it_knows_the_epoch() {
     process.1.on_heard(&mut process.0.liveness, node(2), at(3000), &profile);
     assert_eq!(wish_of_group(&mut process, 3000), nodes(&[1, 2]));
 }
+
+#[test]
+fn a_group_removes_a_front_that_the_root_group_has_removed_unless_no_other_is_left() {
+    let mut process = of_process(&[1, 2]);
+    process.0.liveness.has_pre_vote = true;
+    assert_eq!(wish_of_group(&mut process, 1), None);
+    process.1.follow(&[node(1)], at(1));
+    assert_eq!(wish_of_group(&mut process, 1), nodes(&[1]));
+
+    let mut process = of_process(&[2]);
+    process.0.liveness.has_pre_vote = true;
+    process.1.follow(&[node(3)], at(0));
+    let (root, group, members) = &process;
+    let suspects = group.suspects(&root.liveness, members, false, at(1), &Profile::lan());
+    assert_eq!(suspects, []);
+}
+
+#[test]
+fn a_backoff_begins_again_at_a_restart_and_after_a_second_one_only_when_the_loop_has_ended() {
+    let (all, four, profile) = (membership(&[1, 2, 3, 4, 5]), membership(&[1, 2, 3, 4]), Profile::lan());
+    let readmitted_at = |restarts: &[u64]| {
+        let mut watcher = Watcher::new(node(1), &all, at(0));
+        watcher.detector.on_new_run(&mut watcher.liveness, node(5), 1, at(0));
+        watcher.on_gone(node(5));
+        let mut watcher = watcher.succeed(&all, &four, at(0));
+        (0..10_000).step_by(10).find(|time| {
+            if let Some(index) = restarts.iter().position(|restart| restart == time) {
+                let Watcher { detector, liveness } = &mut watcher;
+                detector.on_new_run(liveness, node(5), 2 + index as u64, at(*time));
+            }
+            for peer in 2..=5 {
+                watcher.on_heard(node(peer), at(*time), &profile);
+                watcher.on_moved(node(peer), hlc(time + 1), Duration::ZERO, at(*time));
+            }
+            watcher.wish(&four, false, at(*time), &profile).is_some()
+        })
+    };
+    assert_eq!(readmitted_at(&[100]), Some(1_100));
+    assert_eq!(readmitted_at(&[100, 900]), Some(4_900));
+}

@@ -126,9 +126,9 @@ impl Step<'_> {
         let known = self.host.groups.get(&giver).zip(far);
         let is_far_ahead = |member: NodeId| known.is_some_and(|(group, far)| !group.is_behind(member, far));
         let mut holders = self.host.layout.members(giver).to_vec();
-        // I-32: the neighbour is the likeliest, unless it is silent or alone in being behind.
-        let is_absent = |member: NodeId| !self.root.health(member, now).is_heard();
-        holders.sort_by_key(|member| (is_absent(*member), !is_far_ahead(*member), *member != neighbour));
+        // I-32: the neighbour is the likeliest, unless it is unhealthy or alone in being behind.
+        let health = |member: NodeId| self.root.health(member, now);
+        holders.sort_by_key(|member| (health(*member), !is_far_ahead(*member), *member != neighbour));
         source.asked = first;
         source.due_at = now.plus(self.root.one_way(holders[0]) * 2);
         for holder in source.asking.ask(&holders) {

@@ -199,7 +199,10 @@ impl GroupState {
             // A peer that was silent until now may have waited for the time as well.
             self.epochs.succession.begin(&mut process.liveness, raw.monotonic);
             let now = process.time.corrected(raw);
-            self.epochs.succession.recall(&self.epochs.decrees, now);
+            let own_stream = self.epochs.period.streams().get(&self.config.id);
+            let had_resigned = own_stream.is_some_and(|stream| stream.received() == Hlc::MAX);
+            let succession = &mut self.epochs.succession;
+            succession.recall(&mut process.liveness, &self.epochs.decrees, had_resigned, now);
             process.declarations.begun_at = raw.monotonic;
             let unmet = |node| !process.time.has_answered(node);
             process
@@ -283,7 +286,12 @@ impl GroupState {
             self.welcome(from, raw.monotonic);
         }
         self.on_reception(process, raw, from, hello, effects);
-        match self.judge(process, raw, from, hello) {
+        let judged = self.judge(process, raw, from, hello);
+        if judged.is_ok() && process.liveness.run_of(from) < Some(hello.run.number) {
+            let detector = self.epochs.succession.detector();
+            detector.on_new_run(&mut process.liveness, from, hello.run.number, raw.monotonic);
+        }
+        match judged {
             Ok(Met::Again) => true,
             Ok(Met::Pending) => false,
             Ok(Met::Anew(met)) => {

@@ -44,7 +44,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
-pub use super::detector::{PeerHealth, Rest};
+pub use super::detector::{CRASH_LOOP_ENDS_AFTER, PeerHealth, Rest};
 use allowance::Allowance;
 pub use counters::Counters;
 use door::History;

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use plimsoll_core::encoding::{Decode, Encode};
 
+use super::super::decree::Decree;
 use super::super::detector::{PeerHealth, Rest};
 use super::super::hello::Unwelcome;
 use super::super::listed;
@@ -242,8 +243,25 @@ impl Node {
         self.state.others_evaluated().max()
     }
 
-    /// The nodes that clients should not ask now, ascending. This node does not hear them, but
-    /// hears a majority.
+    /// Whether the decrees have removed this member from the coordinators for ill health, and it
+    /// would be one otherwise.
+    pub fn is_suspended(&self) -> bool {
+        let (own, membership) = (self.id(), self.membership());
+        if !membership.is_member(own) || membership.is_coordinator(own) {
+            return false;
+        }
+        let able = membership.coordinators.iter().copied().chain([own]).collect();
+        let is_wanted = membership
+            .placement
+            .choose(&able, &membership.coordinators)
+            .contains(&own);
+        let ends_own_stream = |decree: &&Decree| decree.cut.iter().any(|(coordinator, _)| *coordinator == own);
+        let removal = self.decrees().iter().rfind(ends_own_stream);
+        is_wanted && removal.is_some_and(|decree| decree.suspended().contains(&own))
+    }
+
+    /// The nodes that clients should not ask now, ascending. This node hears a majority, but not
+    /// them, or they are suspended and still sick.
     pub fn silent(&self, now: Monotonic) -> Vec<NodeId> {
         match self.is_settled_in(now) {
             true => self

@@ -46,6 +46,8 @@ pub(super) struct Succession {
     is_resumed: bool,
     /// The same holds for a coordinator that is no member.
     has_stranded: bool,
+    /// The incarnation of the proposer whose ballot this node has promised, if that is known.
+    proposer_run: Option<u64>,
     /// What the next epoch must bring, because it was requested here.
     aim: Option<Aim>,
     /// What this node may say once the mark has come back.
@@ -149,6 +151,7 @@ impl Succession {
             report_at: Monotonic(0),
             is_resumed: false,
             has_stranded: false,
+            proposer_run: None,
             aim: None,
             attempts: 0,
             held: VecDeque::new(),
@@ -179,10 +182,12 @@ impl Succession {
     }
 
     /// Learns from earlier epoch changes which nodes have been sick, including this one.
-    pub(super) fn recall(&mut self, decrees: &[Decree], now: Now) {
+    /// `had_resigned` says whether the process before this one has ended its stream.
+    pub(super) fn recall(&mut self, liveness: &mut Liveness, decrees: &[Decree], had_resigned: bool, now: Now) {
         self.detector.recall_suspensions(decrees, now);
-        if self.is_resumed {
-            self.detector.recall_crash(decrees, now);
+        if self.is_resumed && !had_resigned {
+            let was_proposing = self.acceptor.promised.proposer == self.own;
+            self.detector.recall_crash(liveness, decrees, was_proposing, now);
         }
     }
 
@@ -228,11 +233,14 @@ impl Succession {
         self.detector.health(liveness, node, &self.ending, now, profile)
     }
 
-    /// Whether this node must leave requested changes to the others, because its links are sick.
-    /// Nothing commits from its prepare to its decree, so all would wait for its round trips. A
-    /// coordinator is exempt: unless the links of all nodes are as poor, it is about to be removed.
+    /// Whether this node must leave requested changes to the others, because it or its links are
+    /// sick. Nothing commits from its prepare to its decree, so all would wait for its round trips,
+    /// or for its next start. A coordinator is exempt: unless all nodes are as sick, it is about to
+    /// be removed.
     pub(super) fn is_sidelined(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> bool {
-        !self.ending.is_coordinator(self.own) && !self.detector.can_judge(liveness, &self.ending, now, profile)
+        let is_sick = liveness.has_reported_fault(self.own, now);
+        !self.ending.is_coordinator(self.own)
+            && (is_sick || !self.detector.can_judge(liveness, &self.ending, now, profile))
     }
 
     /// Whether a majority of the members was heard recently.
@@ -242,20 +250,28 @@ impl Succession {
         members.iter().filter(is_heard).count() >= majority(members.len())
     }
 
-    /// The nodes that are silent now, ascending. The list is empty if this node is suspended or
-    /// hears no majority, because the fault may then be its own, and clients would prefer it to the
-    /// healthy nodes that it names.
+    /// The nodes that are silent now, or suspended and sick, ascending. The list is empty if this
+    /// node is suspended or hears no majority, because the fault may then be its own, and clients
+    /// would prefer it to the healthy nodes that it names.
     pub(super) fn silent(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> Vec<NodeId> {
         if self.detector.is_suspended(self.own, &self.ending, now) {
             return Vec::new();
         }
-        let silent = self.detector.silent(liveness, now, profile);
+        let mut silent = self.detector.silent(liveness, now, profile);
         let members = &self.ending.members;
         let heard = members.iter().filter(|member| !silent.contains(member)).count();
-        match heard >= majority(members.len()) {
-            true => silent,
-            false => Vec::new(),
+        if heard < majority(members.len()) {
+            return Vec::new();
         }
+        for &member in members {
+            if self.detector.is_suspended(member, &self.ending, now)
+                && !self.health(liveness, member, now, profile).is_healthy()
+                && let Err(index) = silent.binary_search(&member)
+            {
+                silent.insert(index, member);
+            }
+        }
+        silent
     }
 
     /// Whether `node` counts in this epoch when code is checked.
@@ -385,6 +401,7 @@ impl Succession {
             return false;
         }
         self.hold(mark, Held::Promise(ballot, skip));
+        self.proposer_run = liveness.run_of(ballot.proposer);
         if ballot.proposer != self.own {
             // Another node is already trying. This node gives it time.
             let patience = self.patience(liveness, now, profile);
@@ -541,6 +558,7 @@ impl Succession {
             report_at,
             is_resumed,
             has_stranded,
+            proposer_run,
             aim,
             held,
             asked,
@@ -553,7 +571,7 @@ impl Succession {
         } = self;
         detector.fingerprint(liveness, state);
         (ending, acceptor, proposer, is_resumed, aim, held, asked).hash(state);
-        (votes, has_stranded, suspicions, report_at).hash(state);
+        (votes, has_stranded, proposer_run, suspicions, report_at).hash(state);
         (look_at, try_at, say_at, attempts).hash(state);
     }
 }

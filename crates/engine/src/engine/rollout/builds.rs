@@ -257,7 +257,7 @@ impl Builds {
             return None;
         }
         let peers = cx.running(own, &cx.root.membership().members, now.monotonic);
-        let rank = peers.filter(|node| *node < cx.id()).count();
+        let rank = peers.filter(|node| cx.goes_first(*node, now.monotonic)).count();
         let due_at = *self.switch_at.get_or_insert(now.monotonic.plus(STAGGER * rank as u32));
         let due_at = due_at.plus(STAGGER * self.takeover.rank(cx, own, now.monotonic) as u32);
         let due_at = if may_be_outdated(cx, own) {

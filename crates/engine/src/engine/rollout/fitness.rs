@@ -14,6 +14,7 @@ use crate::engine::messages::Effect;
 use crate::engine::peer::DeployMessage;
 use crate::engine::repair::healing::Healing;
 use plimsoll_core::time::{Monotonic, Now};
+use plimsoll_protocol::node::CRASH_LOOP_ENDS_AFTER;
 
 const TELL_EVERY: Duration = Duration::from_millis(100);
 
@@ -38,7 +39,18 @@ impl<C> Own<'_, C> {
             && !self.admission.resources.is_full()
             && !self.healing.has_lost_store()
             && !deafness::must_be_reported(cx, now.monotonic)
+            && !is_in_crash_loop(cx, now.monotonic)
     }
+}
+
+/// Whether this node has just restarted for the second time. A node learns that a crash has got it
+/// suspended only after its restart, so a log that says so already has seen two. Such a node is
+/// heard most of the time, but never stays for long enough to finish what others would wait for.
+///
+/// A poison transaction causes no further crash once the node stops before it, and only a live node
+/// of its build can have it skipped.
+fn is_in_crash_loop(cx: &Context, now: Monotonic) -> bool {
+    cx.start.was_suspended && !cx.start.has_stops && now.since(cx.start.at) < CRASH_LOOP_ENDS_AFTER
 }
 
 #[derive(Debug, Default)]

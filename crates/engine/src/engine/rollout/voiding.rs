@@ -173,7 +173,7 @@ impl Voids {
     }
 
     /// Proposes a voiding once it is this member's turn. All members of the group miss the same
-    /// record, and each proposal interrupts the cluster, so they go in the order of their ids.
+    /// record, and each proposal interrupts the cluster, so they take turns.
     fn propose_in_turn(
         &mut self,
         cx: &mut Context,
@@ -192,7 +192,7 @@ impl Voids {
             earliest = earliest.max(preceded_at.plus(self.backoff + 2 * STAGGER));
         }
         let members = cx.node_of(group).membership().members.iter();
-        let ahead = members.filter(|member| **member < cx.id() && cx.health(**member, now).is_healthy());
+        let ahead = members.filter(|member| cx.goes_first(**member, now));
         let due_at = earliest.plus(STAGGER * ahead.count() as u32);
         if now < due_at || !self.may_propose(cx) {
             return None;

@@ -71,8 +71,9 @@ impl Succession {
             self.try_at = Monotonic::NEVER;
             return;
         };
-        if self.try_at == Monotonic::NEVER {
-            self.try_at = now.plus(self.back_off(liveness, &goal.coordinators, profile));
+        if self.try_at == Monotonic::NEVER || self.is_attempt_abandoned(liveness, now, profile) {
+            let turn_at = now.plus(self.back_off(liveness, &goal.coordinators, profile));
+            self.try_at = self.try_at.min(turn_at);
         }
         if now >= self.try_at {
             self.attempts += 1;
@@ -91,6 +92,23 @@ impl Succession {
             self.try_at = now.plus(patience + again);
             self.say_at = now;
         }
+    }
+
+    /// Whether the proposer for whose attempt this node waits has died. Nothing commits meanwhile,
+    /// so the wait ends before the attempt's timeout.
+    fn is_attempt_abandoned(&self, liveness: &Liveness, now: Monotonic, profile: &Profile) -> bool {
+        let proposer = self.acceptor.promised.proposer;
+        if !self.is_fenced() || proposer == self.own {
+            return false;
+        }
+        if self.proposer_run.is_some() && liveness.run_of(proposer) > self.proposer_run {
+            return true;
+        }
+        // Silence is no proof. Where all links are poor, nodes would keep outbidding each other if
+        // they did so for this reason more than once.
+        let is_silent =
+            liveness.misses(proposer, now, profile) && self.detector.silent(liveness, now, profile).contains(&proposer);
+        self.attempts == 0 && (is_silent || !self.health(liveness, proposer, now, profile).is_heard())
     }
 
     /// Tells the other members which coordinators this one would agree to remove. It does so even
@@ -126,8 +144,12 @@ impl Succession {
         self.look_at = self.look_at.min(self.report_at);
     }
 
-    /// Whether this node may propose to remove a coordinator that it suspects.
+    /// Whether this node may propose to remove a coordinator that it suspects, or itself.
     fn may_remove(&self, liveness: &Liveness, suspect: NodeId, now: Monotonic, profile: &Profile) -> bool {
+        if suspect == self.own {
+            // It leaves itself out of an epoch that must end, but ends none for that.
+            return self.is_resumed || self.is_fenced();
+        }
         // A fenced epoch must end anyway, and members that are not fenced yet judge by other signs.
         if !liveness.has_pre_vote || self.is_fenced() {
             return true;
@@ -205,12 +227,14 @@ impl Succession {
 
     /// How long to wait before an attempt. The node with the lowest number among the next
     /// coordinators goes first, at once. A node that has restarted, or was asked for a change, does
-    /// not wait either: no other node knows of the reason yet. Random delays keep later attempts
-    /// apart.
+    /// not wait either: no other node may know of the reason yet. An unreliable one goes ahead
+    /// only to end its own stream. Random delays keep later attempts apart.
     pub(super) fn back_off(&mut self, liveness: &Liveness, coordinators: &[NodeId], profile: &Profile) -> Duration {
         let turn = profile.suspect_after / 2;
         // All members of a group that owns keys have the same aim.
-        if self.attempts == 0 && (self.is_resumed || self.aim.is_some() && !self.detector.is_borrowed()) {
+        let is_news = self.ending.is_coordinator(self.own) && !self.is_fenced();
+        let has_restarted = self.is_resumed && (is_news || !self.detector.is_unreliable(liveness));
+        if self.attempts == 0 && (has_restarted || self.aim.is_some() && !self.detector.is_borrowed()) {
             return Duration::ZERO;
         }
         let rank = self.detector.rank(liveness, &self.ending, coordinators, profile) as u32;

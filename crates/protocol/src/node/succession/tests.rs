@@ -116,3 +116,35 @@ fn a_coordinator_is_removed_only_while_a_majority_suspects_it() {
     };
     assert_eq!(accept.decree.coordinators, [1, 2, 3, 5].map(node));
 }
+
+#[test]
+fn a_fenced_node_waits_for_a_proposer_only_until_that_has_restarted() {
+    let (own, proposer, nodes) = (node(1), node(3), [1, 2, 3].map(node));
+    let ending = Membership::new(Epoch::FIRST, nodes, nodes).unwrap();
+    let config = config(own);
+    let held = |_| Reached {
+        positions: Vec::new(),
+        clock: Hlc::ZERO,
+        evaluated: Hlc::ZERO,
+    };
+    for (run, takes_over) in [(1, false), (2, true)] {
+        let mut succession = Succession::new(&config, &ending, Monotonic(0));
+        let mut liveness = Liveness::of(own, &ending, Monotonic(0));
+        let mut said = Vec::new();
+        succession.detector.on_new_run(&mut liveness, proposer, 1, Monotonic(0));
+        succession.on_prepare(
+            &liveness,
+            (Ballot { round: 1, proposer }, None),
+            (SyncMark(5), Monotonic(0)),
+            &config.profile,
+            held,
+            &mut said,
+        );
+        let now = Monotonic(1_000);
+        if run > 1 {
+            succession.detector.on_new_run(&mut liveness, proposer, run, now);
+        }
+        succession.on_time(&liveness, now, &config.profile, &mut said);
+        assert_eq!(succession.proposer.is_busy(), takes_over, "in run {run}");
+    }
+}

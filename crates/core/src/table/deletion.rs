@@ -307,18 +307,21 @@ impl DeleteLater {
         // After a change of the rule, another row may have taken a unique key that this one lists.
         // Reading every entry to find out would make a long list dearer to delete than to write.
         let is_built = state.is_none_or(|state| state.indexes.iter().all(|index| index.is_ready));
-        let entries = self.entries_of(evaluation, (row, value), state, rules)?;
         let row_key = without_name(row);
-        let mut keys = Vec::with_capacity(1 + entries.len());
-        keys.push(row.clone());
-        for entry in entries {
-            let before_row_key = without_name(&entry).strip_suffix(row_key);
+        let mut keys = self.entries_of(evaluation, (row, value), state, rules)?;
+        let mut own = 0;
+        for position in 0..keys.len() {
+            let entry = &keys[position];
+            let before_row_key = without_name(entry).strip_suffix(row_key);
             if is_built && before_row_key.is_some_and(|fields| !fields.is_empty())
-                || (evaluation.get(&entry)?.as_ref().and_then(owner_of)).is_none_or(|owner| owner == *row)
+                || (evaluation.get(entry)?.as_ref().and_then(owner_of)).is_none_or(|owner| owner == *row)
             {
-                keys.push(entry);
+                keys.swap(own, position);
+                own += 1;
             }
         }
+        keys.truncate(own);
+        keys.insert(0, row.clone());
         Ok(keys)
     }
 
@@ -346,7 +349,10 @@ impl DeleteLater {
             }
             Some(annex) => {
                 let mut entries = rules.entries_of(row, &annex);
-                entries.retain(is_live);
+                // A dropped index has no rule, so only a link can lead into one.
+                if annex.has_links() {
+                    entries.retain(is_live);
+                }
                 Ok(entries)
             }
             None if is_indexed => Err(self.error(format!(

@@ -61,6 +61,35 @@ async fn calls_that_abort_early_do_not_end_the_probation() {
     assert!(error.to_string().contains("not deterministic"), "{error}");
 }
 
+/// How often `fill` has run.
+static FILLS: AtomicU64 = AtomicU64::new(0);
+
+#[thunk]
+fn fill(tx: &mut Evaluation<'_>, kib: usize) -> Result<(), Abort> {
+    FILLS.fetch_add(1, Ordering::Relaxed);
+    let value = plimsoll::key::Value::new(vec![0; (kib / 4) << 10]);
+    (0..4).try_for_each(|part: u8| tx.put(&plimsoll::key::Key::new([part]), value.clone()))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_costly_calls_only_the_first_is_repeated_and_no_long_one() {
+    for (kib, first_runs) in [(200, 8), (2_048, 1)] {
+        let mut registry = plimsoll::thunk::Registry::with_builtins();
+        registry.register::<Fill>().expect("it is new");
+        let database = Plimsoll::builder().in_memory().replicas(1).evaluation_threads(1);
+        let database = database.registry(registry).open().await.expect("it opens");
+        let mut runs = Vec::new();
+        for _ in 0..3 {
+            database.submit(&fill(kib)).await.expect("it commits");
+            runs.push(FILLS.swap(0, Ordering::Relaxed));
+        }
+        // A debug build runs every call once more.
+        let usual = runs[2];
+        assert!(usual <= 2, "{runs:?}");
+        assert_eq!(runs, [usual - 1 + first_runs, usual, usual]);
+    }
+}
+
 #[action(then = paid)]
 async fn pay(_: Run<'_, ()>, seat: u64) -> Result<u64, ActionError> {
     Ok(seat)

@@ -102,6 +102,7 @@ struct Counts {
     aborts: AtomicU64,
     panics: AtomicU64,
     highest_cost: AtomicU64,
+    last_cost: AtomicU64,
     subscribers: AtomicU64,
 }
 
@@ -153,6 +154,7 @@ impl Meter {
                 .fetch_add(matches!(abort, Abort::Panicked { .. }).into(), Relaxed);
         }
         self.counts.calls.fetch_add(1, Relaxed);
+        self.counts.last_cost.store(cost, Relaxed);
         if cost > self.counts.highest_cost.load(Relaxed) {
             self.on_highest(cost);
         }
@@ -176,6 +178,11 @@ impl Meter {
         let nanos = self.counts.nanos.load(Relaxed);
         let mean = nanos.checked_div(self.counts.runs.load(Relaxed))?;
         Some(Duration::from_nanos(mean))
+    }
+
+    /// The cost of the last call; 0 before the first one.
+    pub fn last_cost(&self) -> u64 {
+        self.counts.last_cost.load(Relaxed)
     }
 
     pub fn add_subscribers(&self, change: i64) {

@@ -112,6 +112,11 @@ impl Registry {
         self.find(thunk)?.meter.as_ref()?.mean_time()
     }
 
+    /// The cost of the thunk's last call in this process, if that is known.
+    pub fn last_cost(&self, thunk: &ThunkId) -> Option<u64> {
+        Some(self.find(thunk)?.meter.as_ref()?.last_cost())
+    }
+
     /// What is measured of a query; `None` if there is no such query.
     pub fn query_meters(&self, id: &ThunkId) -> Option<(Option<&Meter>, &Coldness)> {
         let query = self.queries.get(id)?;

@@ -28,6 +28,10 @@ const RUNS_WITHIN: Duration = Duration::from_millis(10);
 const RUNS_MIN: u8 = 8;
 const RUNS_MAX: u8 = 32;
 
+/// After a call of this cost, which changes some fifty rows, the thunk's next one is left alone.
+/// Such calls come by the hundred in a batch job, which would take many times as long.
+const BULK_FROM: u64 = 128 << 10;
+
 #[derive(Debug)]
 pub(crate) struct Probation {
     thunks: Vec<(ThunkId, Conduct)>,
@@ -92,12 +96,16 @@ impl Probation {
         let is_unproven = conduct.commits < FIRST_CALLS;
         if registry.has_probation() && (is_unproven || conduct.has_differed || conduct.calls % SAMPLED_ONE_IN == 0) {
             let mut runs = runs(registry.mean_time(&call.thunk), conduct.has_differed);
+            let is_bulk = registry.last_cost(&call.thunk) >= Some(BULK_FROM) && !conduct.has_differed;
+            if is_bulk {
+                runs = 1;
+            }
             if is_unproven && !is_new && !conduct.has_differed {
                 // A thunk that keeps aborting stays on probation, and must not slow the others
                 // much.
                 runs = runs.min(RUNS_MIN);
             }
-            if is_unproven && is_proof(transaction) {
+            if is_unproven && !is_bulk && is_proof(transaction) {
                 self.counting.insert(request, self.last);
             }
             transaction.header.repetitions = runs - 1;

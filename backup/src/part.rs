@@ -21,6 +21,7 @@ impl Part {
     }
 
     /// A key, and its value unless that is in an earlier base.
+    #[inline]
     pub(crate) fn entry(&self, index: usize) -> (&[u8], Option<&[u8]>) {
         let Located { key, value } = self.entries[index].clone();
         (&self.bytes[key], value.map(|value| &self.bytes[value]))

@@ -24,7 +24,7 @@ use crate::tasks::Tasks;
 const COLLECTED_BYTES: usize = 32 << 20;
 
 /// How many transactions are under way at the same time.
-const AT_ONCE: usize = 16;
+const AT_ONCE: usize = 12;
 
 /// The result of a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,6 +6,7 @@ use plimsoll::id::{GroupId, TransactionId};
 use plimsoll::key::{Key, KeyRange, Value};
 use plimsoll::runtime::{Plimsoll, SubmitError};
 use plimsoll::transaction::Abort;
+use plimsoll_core::groups::Layout;
 use plimsoll_core::thunk::administer::{Administer, BatchWriter, SortedBatch};
 use plimsoll_core::thunk::restore::{Erase, FENCED};
 use plimsoll_core::thunk::{Restoring, Thunk};
@@ -17,12 +18,13 @@ use crate::error::BackupError;
 /// The key that a database has while it is being restored. Its value ends with the base and the
 /// moment.
 pub(crate) const RESTORING: &str = Restoring::UNFINISHED;
-/// How many keys one transaction has at most. It has fewer if their record lists them, as with
-/// groups, and of the schedule, where one key leads to several writes.
-const KEYS_MAX: usize = 2_000;
+/// How many keys and bytes one transaction has at most, unless it has only one key.
+const KEYS_MAX: usize = 5_000;
+const BYTES_MAX: usize = 768 << 10;
+/// The same with groups, whose records list their keys, and for the schedule, where one key leads to
+/// several writes.
 const COSTLY_KEYS_MAX: usize = 500;
-/// How many bytes of keys and values one transaction has at most, unless it has only one.
-const BYTES_MAX: usize = 256 << 10;
+const COSTLY_BYTES_MAX: usize = 256 << 10;
 /// How many times a transaction that was refused for now is submitted again, and the pause between.
 const ATTEMPTS: u32 = 100;
 const PAUSE: Duration = Duration::from_millis(100);
@@ -36,6 +38,7 @@ pub(crate) struct Target {
     fence: Value,
     /// Whether the cluster's level allows sorted batches.
     takes_sorted: bool,
+    has_groups: bool,
 }
 
 impl Target {
@@ -49,11 +52,15 @@ impl Target {
             database: database.clone(),
             fence,
             takes_sorted: database.has_reached(Administer::SORTED_FROM).await,
+            has_groups: database.layout().is_some() || Layout::of(&database.registry()).is_some(),
         })
     }
 
     /// The group that owns `key`, or the first one unless the database is a cluster with groups.
     pub(crate) fn owner(&self, key: &[u8]) -> GroupId {
+        if !self.has_groups {
+            return GroupId::FIRST;
+        }
         let layout = self.database.layout();
         layout.map_or(GroupId::FIRST, |layout| layout.map().owner(&Key::new(key)))
     }
@@ -63,9 +70,11 @@ impl Target {
         if batch.count() == 0 {
             return true;
         }
-        let is_costly = || key.starts_with(OWN.as_bytes()) || self.database.layout().is_some();
-        let has_place = batch.count() < COSTLY_KEYS_MAX || batch.count() < KEYS_MAX && !is_costly();
-        has_place && batch.bytes() + key.len() + value.map_or(0, <[u8]>::len) <= BYTES_MAX
+        let bytes = batch.bytes() + key.len() + value.map_or(0, <[u8]>::len);
+        if self.has_groups || key.starts_with(OWN.as_bytes()) {
+            return batch.count() < COSTLY_KEYS_MAX && bytes <= COSTLY_BYTES_MAX;
+        }
+        batch.count() < KEYS_MAX && bytes <= BYTES_MAX
     }
 
     /// Writes rows of the group `owner`, and submits the transaction until it is known to have taken

@@ -418,14 +418,14 @@ async fn many_batches_of_an_incremental_base_are_restored_with_the_values_of_the
     let (shop, (_, archive), again) = (database().await, memory(), database().await);
     for (step, text) in [(1, "first"), (3, "second")] {
         let entry = |number| (key(number), Value::new(format!("{number} is of the {text} backup")));
-        let entries = (0..4_500).step_by(step).map(entry).collect();
+        let entries = (0..5_500).step_by(step).map(entry).collect();
         shop.submit(&Put { entries }).await.unwrap();
         let keys = vec![key(step as u64), key(1_000 + step as u64)];
         shop.submit(&Delete { keys }).await.unwrap();
         archive.backup(&shop).await.unwrap();
     }
     archive.restore(&again, None).await.unwrap();
-    assert!(state(&shop).await.len() > 4_000);
+    assert!(state(&shop).await.len() > 5_000);
     assert!(state(&again).await == state(&shop).await);
 }
 

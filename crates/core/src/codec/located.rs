@@ -28,7 +28,10 @@ pub fn locate_entries(kind: Kind, envelope: &[u8]) -> Result<Vec<Located>, Decod
     // The count may be wrong, so it is trusted only as far as there are bytes.
     let mut entries = Vec::with_capacity(count.min((rest.len() / size_of::<Located>()) as u64) as usize);
     for _ in 0..count {
-        let (key, value): (&[u8], Option<&[u8]>) = take(&mut rest)?;
+        let (key, value) = match take_short(&mut rest) {
+            Some(entry) => entry,
+            None => take(&mut rest)?,
+        };
         entries.push(Located {
             key: place_of(key),
             value: value.map(place_of),
@@ -38,6 +41,21 @@ pub fn locate_entries(kind: Kind, envelope: &[u8]) -> Result<Vec<Located>, Decod
         return Err(DecodeError::TrailingBytes { bytes: rest.len() });
     }
     Ok(entries)
+}
+
+/// Takes an entry with a value, if each of its lengths has one byte. Nearly all have, and bincode
+/// takes several times as long for them.
+#[inline]
+fn take_short<'a>(rest: &mut &'a [u8]) -> Option<(&'a [u8], Option<&'a [u8]>)> {
+    let [key_bytes @ ..=250, after @ ..] = *rest else {
+        return None;
+    };
+    let (key, [1, value_bytes @ ..=250, after @ ..]) = after.split_at_checked(usize::from(*key_bytes))? else {
+        return None;
+    };
+    let (value, after) = after.split_at_checked(usize::from(*value_bytes))?;
+    *rest = after;
+    Some((key, Some(value)))
 }
 
 /// Decodes a `T` that allocates nothing, and so needs no bound on its claims.

@@ -478,9 +478,10 @@ impl DiskVersions {
         layers
     }
 
-    /// Puts a version, except that a new key has yet to be [ordered](Layer::order_from).
+    /// Puts a version, except that a new key has yet to be [ordered](Layer::order_from). Unless it
+    /// `is_hot`, it only takes an earlier one out of the hot rows.
     #[inline(always)]
-    fn add_version(&mut self, key: Key, at: Timestamp, value: Option<Value>) {
+    fn add_version(&mut self, key: Key, at: Timestamp, value: Option<Value>, is_hot: bool) {
         let below = self.frozen.as_ref().map_or(&self.reader.state, |frozen| &frozen.state);
         // If the timestamp is above everything that was flushed, no search is needed.
         if Some(at) <= below.highest
@@ -494,7 +495,7 @@ impl DiskVersions {
             self.catalog.forget_row(&key, at);
         }
         self.active.add(&key, at, value.as_ref().map(Value::as_bytes));
-        self.hot.put(key, at, value);
+        self.hot.put(key, at, value.filter(|_| is_hot));
     }
 
     /// The timestamp of the newest version of `key` below the active layer.
@@ -628,14 +629,16 @@ impl Versions for DiskVersions {
 
     fn put(&mut self, key: Key, at: Timestamp, value: Option<Value>) {
         let known_keys = self.active.keys();
-        self.add_version(key, at, value);
+        self.add_version(key, at, value, true);
         self.active.order_from(known_keys);
     }
 
     fn put_all(&mut self, at: Timestamp, writes: WriteSet) {
         let known_keys = self.active.keys();
+        // More keys are written by a restore or a pass over a table, and are not read again soon.
+        let is_hot = writes.len() <= 4_096;
         for (key, value) in writes {
-            self.add_version(key, at, value);
+            self.add_version(key, at, value, is_hot);
         }
         self.active.order_from(known_keys);
     }

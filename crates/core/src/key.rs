@@ -13,9 +13,9 @@ mod string;
 mod write_set;
 
 pub use range::{EnumRange, KeyEnum, KeyRange};
+pub use readable::push_hex;
 pub use sorting::ascending;
 pub use write_set::WriteSet;
-pub use readable::push_hex;
 
 use std::fmt;
 use std::ops::Range;
@@ -80,7 +80,7 @@ impl Value {
     }
 
     /// These bytes of `whole`, without a copy. The value keeps all of `whole` in memory.
-    #[inline]
+    #[inline(always)]
     pub fn within(whole: &Arc<[u8]>, range: Range<usize>) -> Self {
         Self(ByteString::within(whole, range))
     }
@@ -122,6 +122,18 @@ impl Key {
     #[allow(clippy::len_without_is_empty, reason = "only sizes are added up")]
     pub fn len(&self) -> usize {
         self.0.len()
+    }
+
+    /// See [`Value::within`].
+    #[inline(always)]
+    pub fn within(whole: &Arc<[u8]>, range: Range<usize>) -> Self {
+        Self(Value::within(whole, range))
+    }
+
+    /// See [`Value::detach`].
+    #[inline]
+    pub fn detach(&mut self) {
+        self.0.detach();
     }
 
     /// See [`Value::joined`].

@@ -203,7 +203,10 @@ fn delete_each<V: Versions + ?Sized>(versions: &mut V, range: &KeyRange, at: Tim
         let found = versions.portion(&rest, at, portion, Direction::Forward);
         let Some((last, _)) = found.last() else { return };
         rest = rest.beyond(last, Direction::Forward);
-        found.into_iter().for_each(|(key, _)| versions.put(key, at, None));
+        for (mut key, _) in found {
+            key.detach();
+            versions.put(key, at, None);
+        }
     }
 }
 

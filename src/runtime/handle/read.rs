@@ -43,7 +43,8 @@ impl Plimsoll {
     /// kept ends with [`SnapshotError::Collected`](plimsoll_engine::executor::SnapshotError::Collected).
     pub async fn read(&self, mode: ReadMode, query: Query) -> Result<Rows, ReadError> {
         let (mut rows, _) = self.read_quickly(mode, &query).await?;
-        for (_, found) in rows.answer.ranges.iter_mut().flatten() {
+        for (key, found) in rows.answer.ranges.iter_mut().flatten() {
+            key.detach();
             found.value.detach();
         }
         Ok(rows)

@@ -276,7 +276,8 @@ impl Entries {
     /// Like those of [`Plimsoll::read`]. The next call tries again from the same place.
     pub async fn next(&mut self) -> Result<Option<(Key, Versioned)>, ReadError> {
         loop {
-            if let Some((key, mut found)) = self.ready.next() {
+            if let Some((mut key, mut found)) = self.ready.next() {
+                key.detach();
                 found.value.detach();
                 return Ok(Some((key, found)));
             }

@@ -40,7 +40,7 @@ pub(crate) use value::lent::{Lent, Reusable, Spares};
 pub(crate) use value::named::{Survey, Unknown};
 pub(crate) use value::new_row::{NewRow, check_size};
 pub use value::raw::encode_raw;
-pub(crate) use value::row::{decode_exactly, decode_row, draft_row, empty_row, encode_like, encode_row};
+pub(crate) use value::row::{ExactAnnex, decode_row, draft_row, empty_row, encode_like, encode_row};
 pub(crate) use value::sample::Numbers;
 pub(crate) use value::sample::Outline;
 pub use value::sample::outline_of;

@@ -44,7 +44,7 @@ impl ByteString {
     }
 
     /// These bytes of `whole`, which are copied only if they are few.
-    #[inline]
+    #[inline(always)]
     pub(super) fn within(whole: &Arc<[u8]>, range: Range<usize>) -> Self {
         let bytes = &whole[range.clone()];
         match (u16::try_from(range.start), u32::try_from(bytes.len())) {
@@ -142,7 +142,7 @@ impl PartialEq for ByteString {
     }
 }
 
-/// It is not inlined, because keys are compared in many places and are never parts.
+/// It is not inlined, because keys are compared in many places and are seldom parts.
 #[inline(never)]
 fn have_same_bytes(one: &ByteString, other: &ByteString) -> bool {
     let (one, other) = (one.as_bytes(), other.as_bytes());

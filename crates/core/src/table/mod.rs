@@ -95,7 +95,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::evolution::Older;
-use crate::codec::{self, Annexed, DecodeError, Dialect, EncodeError, is_same_name};
+use crate::codec::{self, Annexed, DecodeError, Dialect, EncodeError, ExactAnnex, is_same_name};
 use crate::key::{EnumRange, Key, KeyRange, Value, with_buffer};
 use crate::limits::TABLE_NAME_BYTES_MAX;
 
@@ -316,23 +316,28 @@ fn begin(table: &str, bytes: &mut Vec<u8>) {
 
 #[inline]
 fn decode_key<K: TableKey>(table: &'static str, key: &Key) -> Result<K, RowError> {
-    let parts = key.as_bytes().split_at_checked(table.len());
-    let Some((_, [NAME_END, encoded @ ..])) = parts.filter(|(name, _)| is_same_name(name, table.as_bytes())) else {
-        let key = key.clone();
-        return Err(RowError::OtherTable { table, key });
-    };
-    let mut rest = encoded;
-    let decoded = match K::decode(&mut rest) {
-        Ok(decoded) if rest.is_empty() => return Ok(decoded),
-        Ok(_) => KeyError::TrailingBytes { bytes: rest.len() },
-        Err(error) => error,
-    };
-    Err(RowError::Key {
+    if let Some((name, [NAME_END, encoded @ ..])) = key.as_bytes().split_at_checked(table.len())
+        && is_same_name(name, table.as_bytes())
+    {
+        let mut rest = encoded;
+        return match K::decode(&mut rest) {
+            Ok(decoded) if rest.is_empty() => Ok(decoded),
+            decoded => Err(malformed_key(table, key, rest.len(), decoded.err())),
+        };
+    }
+    let key = key.clone();
+    Err(RowError::OtherTable { table, key })
+}
+
+/// The error for a key of which so many bytes are `left`, after this `error` or after a whole key.
+#[cold]
+fn malformed_key(table: &'static str, key: &Key, left: usize, error: Option<KeyError>) -> RowError {
+    RowError::Key {
         table,
         key: key.clone(),
-        at: key.as_bytes().len().saturating_sub(rest.len()),
-        error: decoded,
-    })
+        at: key.len().saturating_sub(left),
+        error: error.unwrap_or(KeyError::TrailingBytes { bytes: left }),
+    }
 }
 
 /// The range of all keys of the table with this name.
@@ -572,9 +577,25 @@ impl<K, V: DeserializeOwned, I> Table<K, V, I> {
     /// written.
     #[inline]
     fn read_own(&self, value: &Value) -> Option<V> {
-        let row = Annexed::of(value.as_bytes()).filter(|_| self.older.is_empty() && codec::takes_shortcuts())?;
+        let bytes = value.as_bytes();
+        self.own_annex(bytes)?.decode(bytes)
+    }
+
+    /// The same for the rows of a scan, most of which have the same annex as the `last` one.
+    #[inline(always)]
+    fn read_own_after<'a>(&self, last: &mut Option<ExactAnnex<'a>>, value: &'a Value) -> Option<V> {
+        let bytes = value.as_bytes();
+        if !last.as_ref().is_some_and(|annex| annex.ends(bytes)) {
+            *last = self.own_annex(bytes);
+        }
+        last.as_ref()?.decode(bytes)
+    }
+
+    #[inline(always)]
+    fn own_annex<'a>(&self, value: &'a [u8]) -> Option<ExactAnnex<'a>> {
+        let row = Annexed::of(value).filter(|_| self.older.is_empty() && codec::takes_shortcuts())?;
         match is_key_type(self.key_type, row.key_type) {
-            true => codec::decode_exactly(row, self.version),
+            true => ExactAnnex::of(value, row, self.version),
             false => None,
         }
     }

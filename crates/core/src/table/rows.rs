@@ -103,8 +103,13 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
             let missing = limit - rows.len();
             let found = evaluation.scan(&rest, missing, direction)?;
             rows.reserve(found.len());
-            for (key, value) in &found {
-                let (key, value) = self.decode_row(key, value)?;
+            let mut last_annex = None;
+            for (row, stored) in &found {
+                let key = self.decode_key(row)?;
+                let value = match self.read_own_after(&mut last_annex, stored) {
+                    Some(value) => value,
+                    None => self.reading(row, stored)?.0,
+                };
                 if evaluation.sees(self.end_of(key.borrowed(), &value)) {
                     rows.push((key, value));
                 }

@@ -185,6 +185,8 @@ impl<'a> Walk<'a> {
         let (found, mut version) = (ranges.next().unwrap_or_default(), 0);
         let followed = ranges.next().unwrap_or_default();
         let count = found.len().max(followed.len());
+        // A replica follows the entries in their order, and stops at the first that it cannot.
+        let has_all_rows = followed.len() == count;
         if self.is_by_index {
             let index = name_in(self.scan.range.start().as_bytes()).unwrap_or_default();
             let stuck = |why| Stuck::Index(index.to_owned(), why);
@@ -193,10 +195,12 @@ impl<'a> Walk<'a> {
                 .flatten()
                 .find_map(|stored| catalog::decode_indexes(&stored.value));
             version = catalog::ready_version(indexes.as_ref().map(|all| &all[..]), index).map_err(stuck)?;
-            self.entries.reserve(found.len());
-            for (entry, stored) in &found {
-                self.entries
-                    .push_back((entry.clone(), owner_of(&stored.value).ok_or_else(|| stuck(UNLINKED))?));
+            if !has_all_rows {
+                self.entries.reserve(found.len());
+                for (entry, stored) in &found {
+                    self.entries
+                        .push_back((entry.clone(), owner_of(&stored.value).ok_or_else(|| stuck(UNLINKED))?));
+                }
             }
         }
         self.after.map_or(Ok(()), |after| after.check_version(version))?;
@@ -216,9 +220,20 @@ impl<'a> Walk<'a> {
         if !self.is_by_index {
             return Ok(found.into_iter().map(without_entry).collect());
         }
-        let (mut followed, mut rows) = (followed.into_iter(), Vec::with_capacity(count));
+        let mut rows = Vec::with_capacity(count);
+        if !has_all_rows {
+            self.take_rows(followed.into_iter().map(|(_, row)| Some(row)), &mut rows);
+            return Ok(rows);
+        }
+        let largest_row = followed.iter().map(|(_, row)| row.value.len()).max();
+        self.largest_row = self.largest_row.max(largest_row);
+        let mut followed = followed.into_iter();
         rows.extend(followed.by_ref().take(count - found.len()).map(without_entry));
-        self.take_rows(followed.map(|(_, row)| Some(row)), &mut rows);
+        rows.extend(followed.zip(found).map(|((key, stored), (entry, _))| Found {
+            entry: Some(entry),
+            key,
+            stored,
+        }));
         Ok(rows)
     }
 

@@ -678,7 +678,9 @@ impl<'a> Evaluation<'a> {
             self.recent.get_mut().forget_indexes();
             self.raw_allowed = None;
         }
-        let before = self.writes.insert(key.clone(), value);
+        let mut written = key.clone();
+        written.detach();
+        let before = self.writes.insert(written, value);
         if self.calls > 0 {
             self.undo.push((key.clone(), before));
         }

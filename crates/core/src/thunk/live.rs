@@ -19,6 +19,7 @@ pub(super) struct Live<'a> {
 }
 
 /// Whether a record takes a value for expired. At level 3, a raw value may pass for a row.
+#[inline(always)]
 pub(super) fn is_hidden(rules: Rules, key: &Key, value: &Value, now: Hlc) -> bool {
     match rules {
         Rules::Level3 => has_expired(value, now),
@@ -27,6 +28,7 @@ pub(super) fn is_hidden(rules: Rules, key: &Key, value: &Value, now: Hlc) -> boo
 }
 
 impl Live<'_> {
+    #[inline]
     fn is_live(&self, key: &Key, found: &Versioned) -> bool {
         !is_hidden(self.rules, key, &found.value, self.now)
     }

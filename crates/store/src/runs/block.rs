@@ -9,11 +9,11 @@
 
 use std::sync::Arc;
 
-use super::name::{add_content, count_while, cut, is_row};
+use super::name::{TIMESTAMP_BYTES, add_content, count_while, cut, is_row};
 use super::row::Row;
 use crate::chain::Version;
 use crate::touch::front_of;
-use plimsoll_core::key::Value;
+use plimsoll_core::key::{Key, Value};
 
 /// A block ends with the first row that makes it as large as this.
 pub(super) const BLOCK_BYTES: usize = 4 << 10;
@@ -89,10 +89,19 @@ impl Block {
     /// Where a row lies.
     #[inline(always)]
     pub(super) fn span(&self, place: usize) -> RowSpan {
-        let start = self.start_of(place);
+        self.span_between(self.start_of(place), self.end_of(place))
+    }
+
+    /// Where the row behind the one at `place` lies, which has this span.
+    #[inline(always)]
+    pub(super) fn span_after(&self, place: usize, span: RowSpan) -> RowSpan {
+        self.span_between(span.end, self.end_of(place + 1))
+    }
+
+    #[inline(always)]
+    fn span_between(&self, start: usize, end: usize) -> RowSpan {
         let name = start + LENGTH_BYTES;
         let content = name + usize::from(u16::from_le_bytes([self.bytes[start], self.bytes[start + 1]]));
-        let end = self.end_of(place);
         RowSpan { name, content, end }
     }
 
@@ -115,8 +124,14 @@ impl Block {
         (row.at(), row.value().map(owned))
     }
 
-    /// The value of a row that is no deletion, in the memory of the block.
-    #[inline]
+    /// The key of a row, in the memory of the block unless it is short.
+    #[inline(always)]
+    pub(super) fn shared_key(&self, span: RowSpan) -> Key {
+        Key::within(&self.bytes, span.name..span.content - TIMESTAMP_BYTES)
+    }
+
+    /// The same for the value of a row that is no deletion.
+    #[inline(always)]
     pub(super) fn shared_value(&self, span: RowSpan) -> Value {
         Value::within(&self.bytes, span.content + 1..span.end)
     }

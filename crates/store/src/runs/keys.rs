@@ -14,7 +14,7 @@ use plimsoll_core::key::{Direction, Key, KeyRange, Value};
 use plimsoll_core::time::Timestamp;
 use plimsoll_core::transaction::Versioned;
 
-/// A scan copies the values of so many entries. Later ones share the memory of their blocks, of
+/// A scan copies so many entries. Later ones share the memory of their blocks, of
 /// which the scan then returns most rows anyway.
 const COPIED_ENTRIES: usize = 8;
 
@@ -183,24 +183,31 @@ impl KeyCursor {
         } else {
             usize::MAX
         };
-        let (mut row, mut bytes) = (block.row_in(*span), 0);
-        for _ in 0..portion.entries.min(place.abs_diff(last)) {
-            let next_place = place.wrapping_add_signed(step);
-            let next_span = block.span(next_place);
+        let count = portion.entries.min(place.abs_diff(last));
+        let (mut own_place, mut own_span) = (*place, *span);
+        let (mut row, mut bytes) = (block.row_in(own_span), 0);
+        for _ in 0..count {
+            let next_place = own_place.wrapping_add_signed(step);
+            let next_span = match is_forward {
+                true => block.span_after(own_place, own_span),
+                false => block.span(next_place),
+            };
             let (next, key, timestamp) = (block.row_in(next_span), row.key(), row.at());
-            let is_sole = timestamp <= at && compare_keys(key, next.key()).is_ne();
-            let is_taken = is_sole && bytes < portion.bytes && (are_all_wanted || is_wanted(key));
-            let Some(value) = row.value().filter(|_| is_taken) else {
+            // Neighbours nearly always differ in their last bytes.
+            let is_repeated = key.last_chunk::<8>() == next.key().last_chunk() && key == next.key();
+            if is_repeated || timestamp > at || bytes >= portion.bytes || !(are_all_wanted || is_wanted(key)) {
                 break;
-            };
+            }
+            let Some(value) = row.value() else { break };
             bytes += key.len() + value.len();
-            let value = match entries.len() >= shared_from {
-                true => block.shared_value(*span),
-                false => Value::new(value),
+            let (key, value) = match entries.len() >= shared_from {
+                true => (block.shared_key(own_span), block.shared_value(own_span)),
+                false => (Key::new(key), Value::new(value)),
             };
-            entries.push((Key::new(key), Versioned { timestamp, value }));
-            (*place, *span, row) = (next_place, next_span, next);
+            entries.push((key, Versioned { timestamp, value }));
+            (own_place, own_span, row) = (next_place, next_span, next);
         }
+        (*place, *span) = (own_place, own_span);
         self.keep_within_range();
         bytes
     }

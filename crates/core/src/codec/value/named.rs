@@ -157,6 +157,14 @@ impl<'de> NamedReader<'de> {
         Ok(tag)
     }
 
+    /// Takes the tag of anything that the struct of this name can be read from.
+    fn tag_of_fields(&mut self, name: &str) -> Result<Tag, Fault> {
+        match self.tag()? {
+            tag @ (Tag::Struct | Tag::Map | Tag::OpenMap) => Ok(tag),
+            _ => Err(Fault::new(format!("it has no named fields, as {name} does"))),
+        }
+    }
+
     #[inline]
     fn name_bytes(&mut self) -> Result<&'de [u8], Fault> {
         let name = take_number(&mut self.rest).and_then(|number| match number % 2 {
@@ -401,8 +409,9 @@ impl<'de> Deserializer<'de> for &mut NamedReader<'de> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Fault> {
-        let tag @ (Tag::Struct | Tag::Map | Tag::OpenMap) = self.tag()? else {
-            return Err(Fault::new(format!("it has no named fields, as {name} does")));
+        let tag = match self.shortcut(Tag::Struct, |_| Some(())) {
+            Some(()) => Tag::Struct,
+            None => self.tag_of_fields(name)?,
         };
         self.container(tag, |parts| {
             parts.expect(fields);

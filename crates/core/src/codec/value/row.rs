@@ -1,5 +1,7 @@
 //! Values that are read by name: the rows of tables, and the arguments of jobs.
 
+use std::mem::ManuallyDrop;
+
 use serde::de::DeserializeOwned;
 
 use super::super::{DecodeError, EncodeError};
@@ -198,11 +200,39 @@ fn label_of(outline: u64) -> [u8; 4] {
     (outline as u32).to_le_bytes()
 }
 
-/// Decodes a row that has this version and no field that the type lacks, as nearly all do.
-#[inline(always)]
-pub(crate) fn decode_exactly<T: DeserializeOwned>(row: Annexed<'_>, version: u32) -> Option<T> {
-    let details = row.details().filter(|details| details.version == version)?;
-    NamedReader::new(row, Some(details), Unknown::Refuse).whole().ok()
+/// The parsed annex of a row that has its table's version, as nearly all do. It serves every row
+/// that ends with the same bytes, because an annex is parsed from its end.
+pub(crate) struct ExactAnnex<'a> {
+    bytes: &'a [u8],
+    description: &'a [u8],
+    details: Details<'a>,
+}
+
+impl<'a> ExactAnnex<'a> {
+    /// `row` must be the parts of `value`. Returns `None` if it has another version.
+    #[inline(always)]
+    pub(crate) fn of(value: &'a [u8], row: Annexed<'a>, version: u32) -> Option<Self> {
+        Some(Self {
+            details: row.details().filter(|details| details.version == version)?,
+            bytes: value.get(row.plain.len()..)?,
+            description: row.description,
+        })
+    }
+
+    #[inline(always)]
+    pub(crate) fn ends(&self, value: &[u8]) -> bool {
+        value.ends_with(self.bytes)
+    }
+
+    /// Decodes a row that it [ends](Self::ends), unless that has a field which the type lacks.
+    #[inline(always)]
+    pub(crate) fn decode<T: DeserializeOwned>(&self, value: &[u8]) -> Option<T> {
+        let plain = value.get(..value.len().wrapping_sub(self.bytes.len()))?;
+        let row = Annexed::new(plain, &[], self.description);
+        // Only a reader that makes a survey has anything to free.
+        let mut reader = ManuallyDrop::new(NamedReader::new(row, Some(self.details), Unknown::Refuse));
+        reader.whole().ok()
+    }
 }
 
 /// Decodes what [`encode_row`] has encoded, or a plain value.

@@ -17,7 +17,7 @@ use super::description::Tag;
 use super::encode_value;
 use super::named::Unknown;
 use super::parsed::{Draft, Parsed};
-use super::row::{decode_exactly, decode_row, encode_row};
+use super::row::{ExactAnnex, decode_row, encode_row};
 use super::tree::Tree;
 use super::write::ValueWriter;
 use crate::key::{Key, Value};
@@ -172,8 +172,9 @@ proptest! {
     fn a_row_is_read_alike_by_its_own_type_in_a_survey_and_without_a_type(order in order()) {
         let row = encode_row(&order, b"Q", 2).unwrap();
         let annexed = Annexed::of(row.as_bytes()).unwrap();
-        prop_assert_eq!(decode_exactly::<Order>(annexed, 1), None);
-        prop_assert_eq!(&decode_exactly::<Order>(annexed, 2).unwrap(), &order);
+        prop_assert!(ExactAnnex::of(row.as_bytes(), annexed, 1).is_none());
+        let exact = ExactAnnex::of(row.as_bytes(), annexed, 2).unwrap();
+        prop_assert_eq!(&exact.decode::<Order>(row.as_bytes()).unwrap(), &order);
         prop_assert_eq!(&decode_row::<Order>(&row, Unknown::Survey).unwrap().0, &order);
         prop_assert_eq!(&Parsed::of(&row).unwrap().to_value(None).unwrap(), &row);
     }

@@ -76,7 +76,17 @@ fn assert_quick(scenario: &Scenario, seeds: u64) {
 #[test]
 fn a_node_in_a_crash_loop_does_not_readmit_one_with_slow_links() {
     let faults = format!("{}\n{}", links_of(&[1], "delay_ms = 900"), crash_loop(0.6));
-    assert_quick(&scenario("", &[1, 4], &faults), 2);
+    let scenario = scenario("", &[1, 4], &faults);
+    assert_quick(&scenario, 1);
+    assert_eq!(epoch_changes(&scenario), 2, "each is removed once");
+}
+
+#[test]
+fn a_node_in_a_crash_loop_makes_no_requested_change() {
+    let change = |(at_s, coordinators)| format!("{{ at_s = {at_s}, node = 4, coordinators = '{coordinators}' }}");
+    let changes = [(13.5, "n1,n2,n3,n4"), (19.5, "n2,n3,n4,n5"), (25.5, "n1,n2,n3,n4")].map(change);
+    let faults = format!("change = [{}]\n{}", changes.join(", "), crash_loop(0.6));
+    assert_eq!(epoch_changes(&scenario("", &[4], &faults)), 1, "only its removal");
 }
 
 #[test]

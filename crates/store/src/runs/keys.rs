@@ -198,6 +198,10 @@ impl KeyCursor {
             if is_repeated || timestamp > at || bytes >= portion.bytes || !(are_all_wanted || is_wanted(key)) {
                 break;
             }
+            // Backwards the bound may only be that of a part, and `pass` goes on to the next one.
+            if !is_forward && !are_all_wanted && !is_within(next.key(), bound, is_forward) {
+                break;
+            }
             let Some(value) = row.value() else { break };
             bytes += key.len() + value.len();
             let (key, value) = match entries.len() >= shared_from {

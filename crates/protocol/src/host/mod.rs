@@ -582,7 +582,12 @@ impl Step<'_> {
             if !layout.is_uniform() {
                 group.node.rest_beside(self.root);
             }
-            group.node.follow(limit, &self.root.membership().coordinators, now);
+            // Otherwise the group would remove the front before clients could see the planted bug.
+            let seated = match is_rootless {
+                true => layout.fronts(),
+                false => &self.root.membership().coordinators[..],
+            };
+            group.node.follow(limit, seated, now);
             group.wake_at = group.with(self.root, self.raw, |state, process, effects| {
                 state.ride(process, clocks, peers, effects);
                 state.wake_at(process)

@@ -109,7 +109,8 @@ impl Ours {
         let release = release_of(figure);
         let ours = match shape {
             Shape::Embedded => {
-                let mut builder = Plimsoll::builder().replicas(1).folder("ours");
+                // Probation repeats the first large call, whatever the size of the table.
+                let mut builder = Plimsoll::builder().replicas(1).folder("ours").evaluate_once();
                 if let Some(mib) = budget_mib() {
                     builder = builder.memory((mib as usize) << 20);
                 }

@@ -13,14 +13,13 @@ use super::meter::Clock;
 use super::shown::shown;
 use super::view::View;
 use crate::key::{Key, Value};
-use crate::limits::LONG_FROM;
 use crate::transaction::{Abort, Outcome, ThunkId};
 
 /// No repetition begins after so long, since all later transactions may wait. Replicas stop at
 /// different counts, which changes nothing for a deterministic thunk.
 const REPEATED_FOR_MAX: Duration = Duration::from_secs(1);
 
-/// Like [`agreed`], as often as the record asks for, unless the call is a long one.
+/// Like [`agreed`], as often as the record asks for.
 #[cold]
 pub(super) fn on_probation(
     invocation: &Invocation<'_>,
@@ -28,11 +27,6 @@ pub(super) fn on_probation(
     mut effects: Effects,
     again: &dyn Fn() -> Effects,
 ) -> Effects {
-    if effects.cost >= LONG_FROM {
-        // Eight runs would cost more than a transaction may, and after fewer the replicas would
-        // disagree more often than without any.
-        return effects;
-    }
     let now = || clock.map_or(Duration::ZERO, |clock| clock());
     let began = now();
     for _ in 0..invocation.repetitions {

@@ -13,8 +13,14 @@ use super::spelled::name_at;
 const NESTED_PARTS_MAX: u32 = 64;
 
 const AGAIN: u8 = Tag::Again as u8;
+const BOOL: u8 = Tag::Bool as u8;
 const BYTE: u8 = Tag::Byte as u8;
 const END: u8 = Tag::End as u8;
+const FIELD: u8 = Tag::Field as u8;
+const NONE: u8 = Tag::None as u8;
+const SIGNED: u8 = Tag::Signed as u8;
+const TEXT: u8 = Tag::Text as u8;
+const UNSIGNED: u8 = Tag::Unsigned as u8;
 
 /// The value of a field, which may lie in one `Some`.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -40,10 +46,35 @@ impl<'a> Fields<'a> {
     /// Returns `None` if the row is no struct, lacks the field, has anything but a scalar in it, or
     /// has a map or a long list before it.
     pub(crate) fn get(self, name: &[u8]) -> Option<Scalar<'a>> {
-        let mut reader = Reader::of(self);
-        reader.tags = reader.tags.strip_prefix(&[Tag::Struct as u8])?;
+        let mut plain = self.plain;
+        let mut tags = self.description.strip_prefix(&[Tag::Struct as u8])?;
+        let reader_at = |plain, tags| Reader {
+            plain,
+            tags,
+            ..Reader::of(self)
+        };
+        // Most fields have a short name that stands in place, and a number or a short text. Those
+        // are passed without a reader, which would have to lie in memory.
+        while let [FIELD, number, rest @ ..] = tags
+            && number & 0x81 == 0
+        {
+            let (found, value) = rest.split_at_checked(usize::from(number / 2))?;
+            if is_same_name(found, name) {
+                return reader_at(plain, value).scalar();
+            }
+            let (tag, behind) = value.split_first()?;
+            let bytes = match (*tag, plain.first()) {
+                (UNSIGNED | SIGNED, Some(0..=250)) | (BOOL | NONE, _) => 1,
+                (UNSIGNED | SIGNED, Some(marker @ 251..=253)) => 1 + (2 << (marker - 251)),
+                (TEXT, Some(length @ 0..=250)) => 1 + usize::from(*length),
+                _ => break,
+            };
+            plain = plain.get(bytes..)?;
+            tags = behind;
+        }
+        let mut reader = reader_at(plain, tags);
         loop {
-            reader.tags = reader.tags.strip_prefix(&[Tag::Field as u8])?;
+            reader.tags = reader.tags.strip_prefix(&[FIELD])?;
             if is_same_name(reader.name()?, name) {
                 return reader.scalar();
             }

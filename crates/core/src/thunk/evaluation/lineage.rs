@@ -4,6 +4,7 @@
 //! transactions with new ids, so what those create must not depend on the transaction's id.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -14,7 +15,7 @@ use crate::record::Rules;
 use crate::thunk::job::{JobId, Run};
 use crate::time::Hlc;
 
-/// The job or action on whose behalf a transaction runs.
+/// The job or action on whose behalf a transaction runs. Savepoints share it until it changes.
 #[derive(Clone)]
 pub(super) struct Lineage {
     parent: JobId,
@@ -45,7 +46,7 @@ impl Evaluation<'_> {
     /// Notes that the rest of this transaction is the run of a job, or the `then` of an action.
     pub(crate) fn descend_from(&mut self, parent: JobId, scheduled: Option<Hlc>) {
         if self.rules >= Rules::Level6 {
-            self.lineage = Some(Box::new(Lineage {
+            self.lineage = Some(Rc::new(Lineage {
                 parent,
                 scheduled,
                 children: BTreeMap::new(),
@@ -56,7 +57,7 @@ impl Evaluation<'_> {
 
     pub(in crate::thunk) fn chain_batch(&mut self, due: Hlc) {
         if let Some(lineage) = &mut self.lineage {
-            lineage.next_batch = Some(due);
+            Rc::make_mut(lineage).next_batch = Some(due);
         }
     }
 
@@ -75,7 +76,7 @@ impl Evaluation<'_> {
     /// The id of the next job or action, which has this name and these arguments.
     pub(in crate::thunk) fn next_job_id(&mut self, name: &str, arguments: &Value) -> JobId {
         match &mut self.lineage {
-            Some(lineage) => lineage.next_child(name, arguments),
+            Some(lineage) => Rc::make_mut(lineage).next_child(name, arguments),
             None => self.draw_job_id(),
         }
     }

@@ -1,10 +1,12 @@
 //! The locks that a migration holds on tables, as one evaluation meets them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use super::Evaluation;
 use super::lineage::Lineage;
 use super::random::Draws;
+use crate::codec::is_same_name;
 use crate::key::{Key, Value};
 use crate::table::name_in;
 use crate::thunk::job::OWN_PREFIX;
@@ -15,7 +17,7 @@ pub(super) enum Locks {
     /// The call waits if it touches one of these tables or indexes.
     Awaited(BTreeSet<String>),
     /// A step of a migration takes whatever it touches.
-    Taken(BTreeSet<String>),
+    Taken(Vec<String>),
 }
 
 /// What a rehearsal would have done.
@@ -30,7 +32,7 @@ struct Savepoint {
     undo: usize,
     jobs: u32,
     draws: Option<Box<Draws>>,
-    lineage: Option<Box<Lineage>>,
+    lineage: Option<Rc<Lineage>>,
 }
 
 impl Evaluation<'_> {
@@ -50,19 +52,27 @@ impl Evaluation<'_> {
         }
     }
 
-    #[cold]
+    #[inline(never)]
     pub(super) fn meet_locks(&mut self, key: &Key) -> Result<(), Abort> {
-        let is_in = |table: &String| matches!(key.as_bytes().strip_prefix(table.as_bytes()), Some([0, ..]));
+        let is_in = |table: &String| match key.as_bytes().split_at_checked(table.len()) {
+            Some((name, [0, ..])) => is_same_name(name, table.as_bytes()),
+            _ => false,
+        };
         // A step mostly touches the same few tables for each row.
         if matches!(self.locks.as_deref(), Some(Locks::Taken(tables)) if tables.iter().any(is_in)) {
             return Ok(());
         }
+        self.await_or_take(key)
+    }
+
+    #[cold]
+    fn await_or_take(&mut self, key: &Key) -> Result<(), Abort> {
         let Some(table) = name_in(key.as_bytes()).filter(|name| !name.starts_with(OWN_PREFIX)) else {
             return Ok(());
         };
         match self.locks.as_deref_mut() {
             Some(Locks::Awaited(tables)) if tables.contains(table) => return Err(self.fail(Abort::awaiting(table))),
-            Some(Locks::Taken(tables)) if !tables.contains(table) => drop(tables.insert(table.to_owned())),
+            Some(Locks::Taken(tables)) => tables.push(table.to_owned()),
             _ => {}
         }
         Ok(())
@@ -71,10 +81,10 @@ impl Evaluation<'_> {
     /// Does something, and adds the tables and indexes that it touches to `taken`.
     pub(crate) fn taking<T>(&mut self, taken: &mut BTreeSet<String>, work: impl FnOnce(&mut Self) -> T) -> T {
         assert!(self.locks.is_none(), "maintenance waits for no migration");
-        self.locks = Some(Box::new(Locks::Taken(std::mem::take(taken))));
+        self.locks = Some(Box::new(Locks::Taken(Vec::new())));
         let result = work(self);
         if let Some(Locks::Taken(tables)) = self.locks.take().map(|locks| *locks) {
-            *taken = tables;
+            taken.extend(tables);
         }
         result
     }

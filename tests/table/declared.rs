@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use plimsoll::prelude::*;
 use plimsoll_core::codec::{Annexed, without_shortcuts};
 use plimsoll_core::table::checking::check_table;
+use plimsoll_core::table::deletion::DeleteLater;
 use plimsoll_core::thunk::DeleteRange;
 use rand::SeedableRng;
 use rand_xoshiro::Xoshiro256PlusPlus;
@@ -237,6 +238,46 @@ fn comparing_entries_in_place_writes_what_building_them_does() {
         assert_eq!(ended, general.call(&put), "{label:?}");
         assert_eq!(quick.rows, general.rows, "{label:?}");
     }
+}
+
+#[test]
+fn builds_and_deletions_write_the_same_whether_or_not_they_gather_their_writes() {
+    #[derive(Serialize, Deserialize, Row)]
+    #[row(table = "guests", key = id)]
+    struct LoneGuest {
+        id: u64,
+        #[row(unique)]
+        email: String,
+        #[row(unique)]
+        city: String,
+    }
+    #[thunk]
+    fn uninvite(tx: &mut Evaluation<'_>) -> Result<(), Abort> {
+        LaterGuest::TABLE.delete_later(tx, LaterGuest::TABLE.range(10..))
+    }
+    let states = || {
+        let mut rows = Stepped::at(7);
+        rows.deploy(&Guest::TABLE.into()).unwrap();
+        rows.call(&invite_all(1_500, "x")).unwrap();
+        let mut with_duplicates = rows.clone();
+        let problem = with_duplicates.deploy(&LoneGuest::TABLE.into()).unwrap_err();
+        assert!(problem.contains("both have the unique key"), "{problem}");
+        rows.deploy(&LaterGuest::TABLE.into()).unwrap();
+        check(&rows, "guests");
+        let built = rows.rows.clone();
+        rows.call(&uninvite()).unwrap();
+        while rows.run_job::<DeleteLater>().unwrap() {}
+        check(&rows, "guests");
+        // Jobs have random ids.
+        [with_duplicates.rows, built, rows.rows].map(|mut rows| {
+            rows.retain(|key, _| key.as_bytes().starts_with(b"guests"));
+            rows
+        })
+    };
+    let gathered = states();
+    assert_eq!(gathered.each_ref().map(BTreeMap::len), [3_007, 4_500, 30]);
+    let _general = without_shortcuts();
+    assert!(gathered == states());
 }
 
 #[test]

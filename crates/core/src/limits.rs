@@ -432,8 +432,9 @@ pub const FEED_DELETIONS_MAX: u64 = 20_000_000;
 /// Bytes of the encoded thunk of a scheduled transaction. Beyond that, scheduling it fails.
 pub const JOB_ARGUMENTS_BYTES_MAX: usize = VALUE_BYTES_MAX / 4;
 
-/// Rows that one batch of `delete_later` deletes. Further ones are left to the next batch. Logged
-/// batches depend on this number and the next, so a change needs a new version of their thunk.
+/// Rows that `delete_later` deletes in the calling transaction, or in one batch. From level 7 on, a
+/// batch without groups takes four times as many, for four times the cost. Logged batches depend on
+/// this number and the next, so a change needs a new version of their thunk.
 pub(crate) const DELETION_BATCH_ROWS_MAX: usize = 256;
 
 /// The cost at which a batch of `delete_later` takes no further row.

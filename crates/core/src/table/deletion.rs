@@ -9,11 +9,13 @@ mod pending;
 
 pub(crate) use pending::{await_pass, release};
 
+use std::ops::Range;
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::catalog::{self, IndexState, Maintained, TableState};
-use super::index_rules::{IndexRules, within, without_name};
+use super::index_rules::{within, without_name};
 use super::schema::{Schema, is_dead_link};
 use super::walk::UNLINKED;
 use super::writing::owner_of;
@@ -23,7 +25,7 @@ use crate::key::{Key, KeyRange, Value};
 use crate::limits::{DELETION_BATCH_COST, DELETION_BATCH_ROWS_MAX, EVALUATION_COST_MAX};
 use crate::record::Rules;
 use crate::thunk::job::{BACKDATED, OWN_PREFIX};
-use crate::thunk::{Direction, Evaluation, Portion, Thunk};
+use crate::thunk::{Direction, Evaluation, Gathered, Portion, Thunk};
 use crate::transaction::{Abort, ThunkId};
 
 /// How much of its range a batch reads. With one more row of a megabyte, that is still well below
@@ -71,7 +73,7 @@ impl<K: TableKey, V: DeserializeOwned, I: Indexing<K, V>> Table<K, V, I> {
         } else if !job.has_rule && !catalog::is_registered(evaluation, self.name) {
             // This may be an index that was mistaken for its table, which the caller should learn.
             for (row, value) in evaluation.scan(&job.range, 1, Direction::Forward)? {
-                job.entries_of(evaluation, (&row, &value), None, &IndexRules::default())?;
+                job.annex_of(evaluation, (&row, &value), None)?;
             }
         }
         if codec::follows(Rules::Level7) {
@@ -102,6 +104,62 @@ struct IndexShape {
     key_fields: Vec<String>,
 }
 
+/// What one transaction needs in order to delete row after row.
+struct Pass<'a> {
+    state: Option<&'a TableState>,
+    maintained: &'a Maintained,
+    /// Whether it need not see its own deletions, which may then be gathered.
+    reads_only_stored: bool,
+    gathered: Gathered,
+    /// The keys to delete for the present row or entry, that of the row first.
+    keys: KeyList,
+}
+
+impl<'a> Pass<'a> {
+    fn new(state: Option<&'a TableState>, maintained: &'a Maintained) -> Self {
+        Self {
+            state,
+            maintained,
+            reads_only_stored: false,
+            gathered: Gathered::default(),
+            keys: KeyList::default(),
+        }
+    }
+
+    fn has_totals_or_children(&self) -> bool {
+        let rules = self.maintained.rules();
+        !rules.totals.is_empty() || !rules.children.is_empty()
+    }
+}
+
+/// Keys that need no allocation each.
+#[derive(Default)]
+struct KeyList {
+    bytes: Vec<u8>,
+    keys: Vec<Range<usize>>,
+}
+
+impl KeyList {
+    fn clear(&mut self) {
+        self.bytes.clear();
+        self.keys.clear();
+    }
+
+    fn push(&mut self, key: &[u8]) {
+        self.keys.push(self.bytes.len()..self.bytes.len() + key.len());
+        self.bytes.extend_from_slice(key);
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &[u8]> {
+        self.keys.iter().map(|key| &self.bytes[key.clone()])
+    }
+
+    /// Whether they may need the whole cost limit.
+    fn are_many(&self) -> bool {
+        self.keys.len() > DELETION_BATCH_ROWS_MAX
+    }
+}
+
 impl Thunk for DeleteLater {
     const NAME: &'static str = "plimsoll.delete_later";
     const VERSION: u32 = 1;
@@ -124,6 +182,7 @@ impl DeleteLater {
         let state = catalog::state_of(evaluation, &self.table);
         let maintained = catalog::stored_indexes(evaluation, &self.table).unwrap_or_default();
         let (until, mut passed) = (INLINE_COST_MAX.min(evaluation.cost() + DELETION_BATCH_COST), 0);
+        let mut pass = Pass::new(state.as_ref(), &maintained);
         'inline: loop {
             let is_spent = passed >= DELETION_BATCH_ROWS_MAX || evaluation.cost() >= until;
             let limit = if is_spent { 1 } else { INLINE_ROWS_AT_ONCE };
@@ -133,11 +192,10 @@ impl DeleteLater {
             }
             for (key, value) in &found {
                 // The job reports a row that cannot be deleted, and goes on when that is corrected.
-                let keys = self.keys_for(evaluation, (key, value), state.as_ref(), maintained.rules());
-                let Some(keys) = keys.ok().filter(|keys| keys.len() <= DELETION_BATCH_ROWS_MAX) else {
+                if self.find_keys(evaluation, (key, value), &mut pass).is_err() || pass.keys.are_many() {
                     break 'inline;
-                };
-                match self.delete(evaluation, &keys, &maintained) {
+                }
+                match self.delete(evaluation, &mut pass) {
                     Err(abort) if abort.is_void() => return Err(evaluation.fail(abort)),
                     deleted => deleted?,
                 }
@@ -178,14 +236,24 @@ impl DeleteLater {
             entries: times * BATCH.entries,
             ..BATCH
         };
-        let (found, mut passed) = (evaluation.portion(&self.range, batch)?, 0);
+        let mut pass = Pass::new(state.as_ref(), &maintained);
+        // The range of an index may name a row twice, and a row's child may have gone just before.
+        pass.reads_only_stored =
+            is_large && source == self.table && !pass.has_totals_or_children() && !evaluation.is_nested();
+        let found = if pass.reads_only_stored {
+            pass.gathered = evaluation.gathering();
+            evaluation.portion_once(&self.range, batch)?
+        } else {
+            evaluation.portion(&self.range, batch)?
+        };
+        let mut passed = 0;
         for (key, stored) in &found {
-            match self.keys_for(evaluation, (key, &stored.value), state.as_ref(), maintained.rules()) {
+            match self.find_keys(evaluation, (key, &stored.value), &mut pass) {
                 // The rows before this one are deleted, and the next batch reports the error.
                 Err(_) if passed > 0 => break,
-                // A row with very many entries may need the whole cost limit.
-                Ok(keys) if passed > 0 && keys.len() > DELETION_BATCH_ROWS_MAX => break,
-                keys => match self.delete(evaluation, &keys?, &maintained) {
+                Err(abort) => return Err(abort),
+                Ok(()) if passed > 0 && pass.keys.are_many() => break,
+                Ok(()) => match self.delete(evaluation, &mut pass) {
                     Err(Abort::Declined { .. } | Abort::Void { .. }) if passed > 0 => break,
                     Err(Abort::Declined { text, .. }) => return Err(self.error(text)),
                     Err(Abort::Void { index: Some(index), .. }) => {
@@ -199,6 +267,7 @@ impl DeleteLater {
                 break;
             }
         }
+        evaluation.write_gathered(&mut pass.gathered)?;
         if passed == found.len() && !batch.is_filled_by(&found) {
             return Ok(None);
         }
@@ -219,31 +288,34 @@ impl DeleteLater {
         evaluation.bind(job)
     }
 
-    /// Deletes what [`keys_for`](Self::keys_for) has found. If the row has children, this fails
+    /// Deletes what [`find_keys`](Self::find_keys) has found. If the row has children, this fails
     /// without a write.
-    fn delete(&self, evaluation: &mut Evaluation<'_>, keys: &[Key], maintained: &Maintained) -> Result<(), Abort> {
-        let rules = maintained.rules();
-        if (!rules.totals.is_empty() || !rules.children.is_empty())
-            && let Some(row) = keys.first().filter(|key| name_in(key.as_bytes()) == Some(&self.table))
-            && let Some(value) = evaluation.get(row)?
+    fn delete(&self, evaluation: &mut Evaluation<'_>, pass: &mut Pass<'_>) -> Result<(), Abort> {
+        if pass.has_totals_or_children()
+            && let Some(row) = pass.keys.iter().next().map(Key::new)
+            && name_in(row.as_bytes()) == Some(&self.table)
+            && let Some(value) = evaluation.get(&row)?
         {
-            removal::release(evaluation, maintained, row, &value)?;
+            removal::release(evaluation, pass.maintained, &row, &value)?;
         }
-        keys.iter().try_for_each(|key| evaluation.delete_in_table(key))
+        for key in pass.keys.iter() {
+            evaluation.gather(&mut pass.gathered, key, None)?;
+        }
+        Ok(())
     }
 
-    /// The keys to delete for a row or an entry of the range, that of the row first.
-    fn keys_for(
+    /// Finds the keys to delete for a row or an entry of the range.
+    fn find_keys(
         &self,
         evaluation: &mut Evaluation<'_>,
         found: (&Key, &Value),
-        state: Option<&TableState>,
-        rules: &IndexRules,
-    ) -> Result<Vec<Key>, Abort> {
+        pass: &mut Pass<'_>,
+    ) -> Result<(), Abort> {
+        pass.keys.clear();
         if within(&self.table, found.0.as_bytes()).is_some() {
-            self.keys_of(evaluation, found, state, rules)
+            self.add_keys_of(evaluation, found, pass)
         } else {
-            self.keys_behind(evaluation, found, state, rules)
+            self.add_keys_behind(evaluation, found, pass)
         }
     }
 
@@ -272,93 +344,83 @@ impl DeleteLater {
         })
     }
 
-    /// The keys to delete for an entry of the range.
-    fn keys_behind(
+    /// Adds the keys to delete for an entry of the range.
+    fn add_keys_behind(
         &self,
         evaluation: &mut Evaluation<'_>,
         (entry, value): (&Key, &Value),
-        state: Option<&TableState>,
-        rules: &IndexRules,
-    ) -> Result<Vec<Key>, Abort> {
+        pass: &mut Pass<'_>,
+    ) -> Result<(), Abort> {
         let index = name_in(entry.as_bytes()).unwrap_or_default();
         let row = owner_of(value).ok_or_else(|| self.unreadable(index, UNLINKED))?;
         // Another table keeps entries in the same index.
         if name_in(row.as_bytes()) != Some(&self.table) {
-            return Ok(Vec::new());
+            return Ok(());
         }
-        let mut keys = match evaluation.get(&row)? {
-            Some(value) => self.keys_of(evaluation, (&row, &value), state, rules)?,
-            None => Vec::new(),
-        };
-        if !keys.contains(entry) {
-            keys.push(entry.clone());
+        if let Some(value) = evaluation.get(&row)? {
+            self.add_keys_of(evaluation, (&row, &value), pass)?;
         }
-        Ok(keys)
+        if pass.keys.iter().all(|key| key != entry.as_bytes()) {
+            pass.keys.push(entry.as_bytes());
+        }
+        Ok(())
     }
 
-    /// The key of a row, and those of the entries that are still its own.
-    fn keys_of(
+    /// Adds the key of a row, and those of the entries that are still its own.
+    fn add_keys_of(
         &self,
         evaluation: &mut Evaluation<'_>,
         (row, value): (&Key, &Value),
-        state: Option<&TableState>,
-        rules: &IndexRules,
-    ) -> Result<Vec<Key>, Abort> {
+        pass: &mut Pass<'_>,
+    ) -> Result<(), Abort> {
+        let state = pass.state;
+        pass.keys.push(row.as_bytes());
+        let Some(annex) = self.annex_of(evaluation, (row, value), state)? else {
+            return Ok(());
+        };
         // After a change of the rule, another row may have taken a unique key that this one lists.
         // Reading every entry to find out would make a long list dearer to delete than to write.
         let is_built = state.is_none_or(|state| state.indexes.iter().all(|index| index.is_ready));
         let row_key = without_name(row);
-        let mut keys = self.entries_of(evaluation, (row, value), state, rules)?;
-        let mut own = 0;
-        for position in 0..keys.len() {
-            let entry = &keys[position];
-            let before_row_key = without_name(entry).strip_suffix(row_key);
-            if is_built && before_row_key.is_some_and(|fields| !fields.is_empty())
-                || (evaluation.get(entry)?.as_ref().and_then(owner_of)).is_none_or(|owner| owner == *row)
-            {
-                keys.swap(own, position);
-                own += 1;
+        let rules = pass.maintained.rules();
+        rules.visit_entries(row, &annex, |entry| {
+            // A dropped index has no rule, so only a link can lead into one.
+            if annex.has_links() && !is_live(evaluation, state, row, entry) {
+                return Ok(());
             }
-        }
-        keys.truncate(own);
-        keys.insert(0, row.clone());
-        Ok(keys)
+            if !(is_built && has_fields_before(entry, row_key)) {
+                let found = match pass.reads_only_stored {
+                    true => evaluation.get_stored(&Key::new(entry))?,
+                    false => evaluation.get(&Key::new(entry))?,
+                };
+                if found.as_ref().and_then(owner_of).is_some_and(|owner| owner != *row) {
+                    return Ok(());
+                }
+            }
+            pass.keys.push(entry);
+            Ok(())
+        })
     }
 
-    /// The entries that a row has, except in dropped indexes.
-    fn entries_of(
+    /// The annex that says which entries a row has; `None` if it needs none.
+    #[inline]
+    fn annex_of<'v>(
         &self,
         evaluation: &Evaluation<'_>,
-        (row, value): (&Key, &Value),
+        (row, value): (&Key, &'v Value),
         state: Option<&TableState>,
-        rules: &IndexRules,
-    ) -> Result<Vec<Key>, Abort> {
-        let is_in = |link: &Key, index: &IndexState| {
-            let rest = link.as_bytes().strip_prefix(index.name.as_bytes());
-            rest.is_some_and(|rest| rest.first() == Some(&NAME_END))
-        };
-        let is_live = |link: &Key| {
-            state.is_none_or(|state| state.indexes.iter().any(|index| is_in(link, index)))
-                || !is_dead_link(evaluation, row, link)
-        };
+    ) -> Result<Option<Annexed<'v>>, Abort> {
         let is_indexed = state.map_or(self.has_rule, |state| !state.indexes.is_empty());
+        let has_live_link = |annex: &Annexed<'_>| annex.link_bytes().any(|link| is_live(evaluation, state, row, link));
         match Annexed::of(value.as_bytes()) {
             // Only rows have a version.
-            Some(annex) if !is_indexed && annex.version().is_none() && annex.links().any(|link| is_live(&link)) => {
+            Some(annex) if !is_indexed && annex.version().is_none() && has_live_link(&annex) => {
                 Err(self.error("it is an index; call `delete_later` on the table of the rows, with the same range"))
-            }
-            Some(annex) => {
-                let mut entries = rules.entries_of(row, &annex);
-                // A dropped index has no rule, so only a link can lead into one.
-                if annex.has_links() {
-                    entries.retain(is_live);
-                }
-                Ok(entries)
             }
             None if is_indexed => Err(self.error(format!(
                 "the row {row} does not list its index entries; delete it in a thunk, and this job will go on"
             ))),
-            None => Ok(Vec::new()),
+            annex => Ok(annex),
         }
     }
 
@@ -370,4 +432,18 @@ impl DeleteLater {
     fn error(&self, why: impl std::fmt::Display) -> Abort {
         Abort::Malformed(format!("`delete_later` on table {}: {why}", self.table))
     }
+}
+
+/// Whether a link of `row` leads elsewhere than into a dropped index.
+fn is_live(evaluation: &Evaluation<'_>, state: Option<&TableState>, row: &Key, link: &[u8]) -> bool {
+    let has_link = |index: &IndexState| within(&index.name, link).is_some();
+    state.is_none_or(|state| state.indexes.iter().any(has_link)) || !is_dead_link(evaluation, row, &Key::new(link))
+}
+
+/// Whether the key of an entry is some fields and then `row_key`.
+fn has_fields_before(entry: &[u8], row_key: &[u8]) -> bool {
+    entry.strip_suffix(row_key).is_some_and(|start| {
+        let name_end = entry.iter().position(|byte| *byte == NAME_END);
+        start.len() > name_end.map_or(0, |end| end + 1)
+    })
 }

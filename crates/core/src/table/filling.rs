@@ -1,14 +1,12 @@
 //! Gives new indexes the entries of a row from its bytes alone, without decoding or writing it.
 
-use smallvec::SmallVec;
-
 use super::definition::Definition;
 use super::index_rules::{FieldRule, IndexRules, Reference};
 use super::references::check_parent;
 use super::writing::owner_of;
-use crate::codec::{Annexed, empty_row};
+use crate::codec::{Annexed, append_empty_row};
 use crate::key::{Key, Value};
-use crate::thunk::Evaluation;
+use crate::thunk::{Evaluation, Gathered};
 use crate::transaction::Abort;
 
 /// The new indexes of a table whose rows are known to be right.
@@ -16,12 +14,16 @@ pub(super) struct Filler {
     table: &'static str,
     indexes: Vec<Filled>,
     references: Vec<Reference>,
-    key: Vec<u8>,
+    /// The value of the entry that is being written.
+    entry: Vec<u8>,
 }
 
 struct Filled {
     rule: FieldRule,
     key_type: fn(&mut Vec<u8>),
+    /// Whether the present row has an entry, and its key if so.
+    has_entry: bool,
+    key: Vec<u8>,
 }
 
 impl Filler {
@@ -39,41 +41,67 @@ impl Filler {
             indexes.push(Filled {
                 rule: rule.clone(),
                 key_type: index.key_type,
+                has_entry: false,
+                key: Vec::new(),
             });
         }
         Some(Self {
             table: table.name,
             indexes,
             references: rules.references.clone(),
-            key: Vec::new(),
+            entry: Vec::new(),
         })
     }
 
-    /// Returns `false`, without a write, if the row needs the table's code or has a problem.
-    pub(super) fn fill(&mut self, evaluation: &mut Evaluation<'_>, row: &Key, value: &Value) -> Result<bool, Abort> {
-        let Some(annex) = Annexed::of(value.as_bytes()).filter(|annex| !annex.lists_all()) else {
-            return Ok(false);
-        };
-        let mut writes = SmallVec::<(Key, Value), 2>::new();
-        for Filled { rule, key_type } in &self.indexes {
-            self.key.clear();
-            match rule.append_key(row, annex.fields(), &mut self.key) {
-                Some(true) => {}
-                Some(false) => continue,
-                None => return Ok(false),
+    /// Returns `false` if the row needs the table's code or has a problem. Then it gets no entry,
+    /// and the evaluation sees those of the earlier rows.
+    pub(super) fn fill(
+        &mut self,
+        evaluation: &mut Evaluation<'_>,
+        gathered: &mut Gathered,
+        (row, value): (&Key, &Value),
+    ) -> Result<bool, Abort> {
+        if let Some(annex) = Annexed::of(value.as_bytes()).filter(|annex| !annex.lists_all())
+            && self.find_keys(evaluation, gathered, row, &annex)?
+        {
+            for index in self.indexes.iter().filter(|index| index.has_entry) {
+                self.entry.clear();
+                append_empty_row(&mut self.entry, index.key_type, annex.expiry, Some(row.as_bytes()));
+                evaluation.gather(gathered, &index.key, Some(&self.entry))?;
             }
-            let key = Key::new(&self.key);
-            let is_foreign = |entry: Value| owner_of(&entry).as_ref() != Some(row);
-            if rule.is_unique && evaluation.get(&key)?.is_some_and(is_foreign) {
-                return Ok(false);
-            }
-            if !has_parent(evaluation, &self.references, self.table, row, &self.key)? {
-                return Ok(false);
-            }
-            writes.push((key, empty_row(*key_type, annex.expiry, Some(row.as_bytes()))));
+            return Ok(true);
         }
-        for (key, entry) in writes {
-            evaluation.put_in_table(&key, entry)?;
+        evaluation.write_gathered(gathered)?;
+        Ok(false)
+    }
+
+    /// Works out the key of the row in each index, and returns whether it may have them all.
+    #[inline]
+    fn find_keys(
+        &mut self,
+        evaluation: &mut Evaluation<'_>,
+        gathered: &mut Gathered,
+        row: &Key,
+        annex: &Annexed<'_>,
+    ) -> Result<bool, Abort> {
+        for index in &mut self.indexes {
+            index.key.clear();
+            let Some(has_entry) = index.rule.append_key(row, annex.fields(), &mut index.key) else {
+                return Ok(false);
+            };
+            index.has_entry = has_entry;
+            if !has_entry {
+                continue;
+            }
+            if index.rule.is_unique
+                && let Some(entry) = evaluation.get_before_gathering(gathered, &Key::new(&index.key))?
+                && owner_of(&entry).as_ref() != Some(row)
+            {
+                return Ok(false);
+            }
+            if !has_parent(evaluation, &self.references, self.table, row, &index.key)? {
+                return Ok(false);
+            }
         }
         Ok(true)
     }

@@ -30,7 +30,7 @@ use crate::codec::{self, Annexed, decode_value, is_same_row};
 use crate::key::{Key, KeyRange, Value};
 use crate::record::Rules;
 use crate::thunk::job::BACKDATED;
-use crate::thunk::{Direction, Evaluation, Maintenance, Portion};
+use crate::thunk::{Direction, Evaluation, Gathered, Maintenance, Portion};
 use crate::transaction::{Abort, ThunkId};
 
 /// A batch ends once it has cost so much, which is some hundred short rows.
@@ -147,9 +147,13 @@ impl Definition {
         // A program that declares several tables may yet be refused one, so no value changes at
         // once.
         let is_rewriting = |entry: &Entry| entry.schema.as_ref().is_some_and(|schema| schema.is_rewriting);
+        let mut gathered = evaluation.gathering();
         while entry.state.building.is_some() && evaluation.cost() < until && (is_batch || !is_rewriting(&entry)) {
-            self.advance(Self::build, evaluation, (&mut entry, &mut until))?;
+            advance(evaluation, (&mut entry, &mut until), &mut |evaluation, entry| {
+                self.build(evaluation, &mut gathered, entry)
+            })?;
         }
+        evaluation.write_gathered(&mut gathered)?;
         self.save_indexes(evaluation, &entry)?;
         // A step that fails must not keep the database from opening, unless it has no row to fail
         // on.
@@ -168,7 +172,9 @@ impl Definition {
             && !entry.state.is_settled()
             && evaluation.cost() < until
         {
-            self.advance(Self::migrate, evaluation, (&mut entry, &mut until))?;
+            advance(evaluation, (&mut entry, &mut until), &mut |evaluation, entry| {
+                self.migrate(evaluation, entry)
+            })?;
         }
         if !is_batch {
             self.rehearse_migration(evaluation, &mut entry)?;
@@ -203,24 +209,6 @@ impl Definition {
         }
     }
 
-    /// Takes one step. With groups, the batch ends at a row that needs other keys than in the dry
-    /// run, so a table that is written all the time is built too.
-    fn advance(
-        &self,
-        step: fn(&Self, &mut Evaluation<'_>, &mut Entry) -> Result<(), Abort>,
-        evaluation: &mut Evaluation<'_>,
-        (state, until): (&mut Entry, &mut u64),
-    ) -> Result<(), Abort> {
-        if !evaluation.has_discovered() {
-            return step(self, evaluation, state);
-        }
-        let before = state.clone();
-        if !evaluation.unless_missed(|evaluation| step(self, evaluation, state))? {
-            (*state, *until) = (before, 0);
-        }
-        Ok(())
-    }
-
     fn save_indexes(&self, evaluation: &mut Evaluation<'_>, entry: &Entry) -> Result<(), Abort> {
         let state = &entry.state;
         let stored = catalog::indexes_of(evaluation, self.name).unwrap_or_default();
@@ -242,8 +230,8 @@ impl Definition {
         references::tell_parents(evaluation, self.name, &stored, &rules.references)
     }
 
-    /// Takes a build a few rows or entries further.
-    fn build(&self, evaluation: &mut Evaluation<'_>, entry: &mut Entry) -> Result<(), Abort> {
+    /// Takes a build a few rows or entries further. Only a [`Filler`] leaves writes `gathered`.
+    fn build(&self, evaluation: &mut Evaluation<'_>, gathered: &mut Gathered, entry: &mut Entry) -> Result<(), Abort> {
         let table = match entry.state.to_clean.last() {
             _ if !entry.state.is_cleaning => self.name,
             Some(index) => index,
@@ -278,9 +266,8 @@ impl Definition {
             }
             filler = Filler::of(self, rules, new);
         }
-        let portion = filler.as_ref().map_or(FILLED_AT_ONCE, |_| FILLED_FROM_BYTES_AT_ONCE);
         let found = match filled {
-            Some(_) if !evaluation.has_groups() => many_of(evaluation, table, &mut entry.state.next, portion)?,
+            Some(_) if !evaluation.has_groups() => many_of(evaluation, table, &mut entry.state.next, filler.is_some())?,
             _ => next_of(evaluation, table, &mut entry.state.next)?,
         };
         let is_rehearsed = self.has_handwritten_rule && entry.is_rehearsed() && !entry.state.is_cleaning;
@@ -288,7 +275,7 @@ impl Definition {
             if entry.state.is_cleaning {
                 self.clean(evaluation, key, value, entry)?;
             } else if let Some(filler) = &mut filler
-                && filler.fill(evaluation, key, value)?
+                && filler.fill(evaluation, gathered, (key, value))?
             {
                 // The row stays as it is.
             } else if let Some(indexes) = &filled
@@ -306,6 +293,10 @@ impl Definition {
         }
         let state = &mut entry.state;
         state.building = state.building.map(|passed| passed + found.len() as u64);
+        if state.next.is_none() {
+            // The next pass may read the entries.
+            evaluation.write_gathered(gathered)?;
+        }
         if state.next.is_none() && std::mem::replace(&mut state.is_cleaning, true) {
             state.to_clean.pop();
         }
@@ -451,6 +442,25 @@ impl Definition {
     }
 }
 
+type Step<'a> = &'a mut dyn FnMut(&mut Evaluation<'_>, &mut Entry) -> Result<(), Abort>;
+
+/// Takes one step. With groups, the batch ends at a row that needs other keys than in the dry run,
+/// so a table that is written all the time is built too.
+fn advance(
+    evaluation: &mut Evaluation<'_>,
+    (state, until): (&mut Entry, &mut u64),
+    step: Step<'_>,
+) -> Result<(), Abort> {
+    if !evaluation.has_discovered() {
+        return step(evaluation, state);
+    }
+    let before = state.clone();
+    if !evaluation.unless_missed(|evaluation| step(evaluation, state))? {
+        (*state, *until) = (before, 0);
+    }
+    Ok(())
+}
+
 pub(super) fn note(state: &mut TableState, problem: String) {
     if state.problems.len() < PROBLEMS_MAX {
         state.problems.push(problem);
@@ -473,9 +483,15 @@ fn many_of(
     evaluation: &mut Evaluation<'_>,
     table: &str,
     next: &mut Option<Key>,
-    portion: Portion,
+    needs_only_bytes: bool,
 ) -> Result<Vec<(Key, Value)>, Abort> {
-    let found = evaluation.portion(&rest_of(table, next), portion)?;
+    let rest = rest_of(table, next);
+    let (found, portion) = if needs_only_bytes {
+        let portion = FILLED_FROM_BYTES_AT_ONCE;
+        (evaluation.portion_once(&rest, portion)?, portion)
+    } else {
+        (evaluation.portion(&rest, FILLED_AT_ONCE)?, FILLED_AT_ONCE)
+    };
     *next = found
         .last()
         .filter(|_| portion.is_filled_by(&found))

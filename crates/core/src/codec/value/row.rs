@@ -82,15 +82,20 @@ pub(super) fn first_details(version: u32) -> Option<Details<'static>> {
 /// What [`encode_row`] makes of `()` without details, with this expiry and this link.
 pub(crate) fn empty_row(key_type: fn(&mut Vec<u8>), expiry: Option<Hlc>, link: Option<&[u8]>) -> Value {
     with_buffer(|bytes| {
-        append_annex(
-            bytes,
-            key_type,
-            expiry,
-            |bytes| push_links(bytes, link),
-            &[Tag::Unit as u8],
-        );
+        append_empty_row(bytes, key_type, expiry, link);
         Value::new(bytes)
     })
+}
+
+/// Appends the bytes of an [`empty_row`].
+#[inline]
+pub(crate) fn append_empty_row(
+    out: &mut Vec<u8>,
+    key_type: fn(&mut Vec<u8>),
+    expiry: Option<Hlc>,
+    link: Option<&[u8]>,
+) {
+    append_annex(out, key_type, expiry, |out| push_links(out, link), &[Tag::Unit as u8]);
 }
 
 /// Encodes a value in the manner of a stored row, so that the parts of both can be mixed.

@@ -61,6 +61,13 @@ impl Evaluation<'_> {
         }
     }
 
+    /// Whether [`keep_history`](Self::keep_history) may do anything for the table of this key.
+    pub(super) fn may_keep_history(&mut self, key: &[u8]) -> bool {
+        let declared = self.manifest.map_or(&[][..], |manifest| &manifest.histories);
+        declared.iter().any(|table| name_in(key) == Some(*table))
+            || listed(self.history_list().unwrap_or_default()).any(|(rows, _)| key.starts_with(rows))
+    }
+
     /// A new cluster takes calls before its first switch has declared the tables. Those that would
     /// miss their entries wait for it.
     fn await_history(&mut self, key: &Key) -> Result<(), Abort> {

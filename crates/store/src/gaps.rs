@@ -93,10 +93,24 @@ impl Gaps {
     /// Must be told of every version that is written. A value splits the gap that it lies in.
     #[inline]
     pub(super) fn written(&mut self, key: &Key, at: Timestamp, is_deletion: bool) {
+        if self.begin_writes(at) && !is_deletion {
+            self.split(key);
+        }
+    }
+
+    /// The same once for all versions at `at`. If it returns `true`, there are gaps, and each key
+    /// that gets a value must [split](Self::split) them.
+    #[inline]
+    pub(super) fn begin_writes(&mut self, at: Timestamp) -> bool {
         self.highest = self.highest.max(Some(at));
         let known = self.known.get_mut().unwrap_or_else(PoisonError::into_inner);
+        !known.deleted.is_empty() || !known.expired.is_empty()
+    }
+
+    pub(super) fn split(&mut self, key: &Key) {
+        let known = self.known.get_mut().unwrap_or_else(PoisonError::into_inner);
         for gaps in [&mut known.deleted, &mut known.expired] {
-            if !is_deletion && !gaps.is_empty() && around(gaps, key).is_some() {
+            if !gaps.is_empty() && around(gaps, key).is_some() {
                 cut(gaps, key, &key.next());
             }
         }

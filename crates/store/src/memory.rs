@@ -141,7 +141,10 @@ impl Versions for MemoryVersions {
         found
     }
 
-    fn put(&mut self, key: Key, at: Timestamp, value: Option<Value>) {
+    fn put(&mut self, mut key: Key, at: Timestamp, mut value: Option<Value>) {
+        // Either may lie in a buffer with the rest of its write set.
+        key.detach();
+        value.iter_mut().for_each(Value::detach);
         self.gaps.written(&key, at, value.is_none());
         let second = second_of(at.hlc);
         let is_noted = match self.chains.entry(key.clone()) {

@@ -7,13 +7,15 @@
 //!
 //! Numbers are little-endian.
 
+use std::ops::Range;
 use std::sync::Arc;
 
-use super::name::{TIMESTAMP_BYTES, add_content, count_while, cut, is_row};
+use super::name::{DELETION, TIMESTAMP_BYTES, VALUE, bytes_of, count_while, cut, is_row};
 use super::row::Row;
 use crate::chain::Version;
 use crate::touch::front_of;
 use plimsoll_core::key::{Key, Value};
+use plimsoll_core::time::Timestamp;
 
 /// A block ends with the first row that makes it as large as this.
 pub(super) const BLOCK_BYTES: usize = 4 << 10;
@@ -181,7 +183,12 @@ impl Block {
     /// The key of a row. A search needs nothing else of it.
     #[inline(always)]
     pub(super) fn key(&self, place: usize) -> &[u8] {
-        cut(self.name_at(self.start_of(place))).0
+        cut(self.name(place)).0
+    }
+
+    #[inline(always)]
+    pub(super) fn name(&self, place: usize) -> &[u8] {
+        self.name_at(self.start_of(place))
     }
 
     #[inline(always)]
@@ -195,26 +202,43 @@ impl Block {
 #[derive(Debug, Default)]
 pub(super) struct BlockBuilder {
     bytes: Vec<u8>,
-    ends: Vec<u32>,
+    ends: Vec<[u8; NUMBER_BYTES]>,
+    /// Where the key of the last row lies.
+    last_key: Range<usize>,
 }
 
 impl BlockBuilder {
     /// Adds a row with this value; none is a deletion.
-    #[inline]
-    pub(super) fn add(&mut self, name: &[u8], value: Option<&[u8]>) {
-        let length = u16::try_from(name.len()).expect("a key has no more than 4 KiB");
+    #[inline(always)]
+    pub(super) fn add(&mut self, key: &[u8], at: Timestamp, value: Option<&[u8]>) {
+        let length = u16::try_from(key.len() + TIMESTAMP_BYTES).expect("a key has no more than 4 KiB");
         self.bytes.extend_from_slice(&length.to_le_bytes());
-        self.bytes.extend_from_slice(name);
-        add_content(value, &mut self.bytes);
-        self.ends.push(
-            u32::try_from(self.bytes.len()).expect("a block ends soon behind 4 KiB, and a value has 1 MiB at most"),
-        );
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(key);
+        self.last_key = start..self.bytes.len();
+        let mut middle = [if value.is_some() { VALUE } else { DELETION }; TIMESTAMP_BYTES + 1];
+        middle[..TIMESTAMP_BYTES].copy_from_slice(&bytes_of(at));
+        self.bytes.extend_from_slice(&middle);
+        if let Some(value) = value {
+            self.bytes.extend_from_slice(value);
+        }
+        let end =
+            u32::try_from(self.bytes.len()).expect("a block ends soon behind 4 KiB, and a value has 1 MiB at most");
+        self.ends.push(end.to_le_bytes());
     }
 
+    /// The key of the last row, unless the block is empty.
+    #[inline(always)]
+    pub(super) fn last_key(&self) -> Option<&[u8]> {
+        self.bytes.get(self.last_key.clone()).filter(|_| !self.is_empty())
+    }
+
+    #[inline]
     pub(super) fn bytes(&self) -> usize {
         self.bytes.len() + (self.ends.len() + 1) * NUMBER_BYTES
     }
 
+    #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.ends.is_empty()
     }
@@ -222,9 +246,7 @@ impl BlockBuilder {
     /// Adds the block to `out`, and begins an empty one. Returns how many rows it has.
     pub(super) fn finish(&mut self, out: &mut Vec<u8>) -> usize {
         out.append(&mut self.bytes);
-        for end in &self.ends {
-            out.extend_from_slice(&end.to_le_bytes());
-        }
+        out.extend_from_slice(self.ends.as_flattened());
         let rows = self.ends.len();
         out.extend_from_slice(&(rows as u32).to_le_bytes());
         self.ends.clear();
@@ -236,6 +258,7 @@ impl BlockBuilder {
 mod tests {
     use proptest::prelude::*;
 
+    use super::super::name::timestamp_of;
     use super::*;
 
     type Rows = Vec<(Vec<u8>, Option<Vec<u8>>)>;
@@ -248,7 +271,9 @@ mod tests {
     fn block(rows: &Rows) -> Vec<u8> {
         let (mut builder, mut bytes) = (BlockBuilder::default(), Vec::new());
         for (name, value) in rows {
-            builder.add(name, value.as_deref());
+            let (key, at) = cut(name);
+            builder.add(key, timestamp_of(at), value.as_deref());
+            assert_eq!(builder.last_key(), Some(key));
         }
         let expected = builder.bytes();
         builder.finish(&mut bytes);
@@ -262,8 +287,7 @@ mod tests {
             let block = Block::new(block(&rows).into()).expect("it was built");
             prop_assert_eq!(block.rows, rows.len());
             for (place, (name, value)) in rows.iter().enumerate() {
-                let mut content = Vec::new();
-                add_content(value.as_deref(), &mut content);
+                let content = value.as_ref().map_or(vec![0], |value| [&[1], &value[..]].concat());
                 let row = block.row(place);
                 prop_assert_eq!((row.name, row.content), (name.as_slice(), content.as_slice()));
             }

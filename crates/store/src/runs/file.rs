@@ -20,6 +20,7 @@ use super::block::Block;
 use super::cache::{BlockCache, IndexBytes};
 use super::directory::Directory;
 use super::filter::Filter;
+use super::finger::Finger;
 use super::name::{cut, is_upto};
 use super::section::Section;
 use crate::StoreError;
@@ -375,16 +376,24 @@ impl RunFile {
         section: &Arc<Section>,
         (key, at): (&[u8], Timestamp),
     ) -> Result<Option<(Block, usize)>, StoreError> {
-        let mut descent = section.tree.root();
-        let is_begun = |block| is_upto(section.index.name(block), key, at);
-        while section.tree.descend(&mut descent, key, is_begun) {}
-        let block = self.block(section, descent.place, None)?;
-        let row = block
-            .count_while(
+        let finger = Finger::last();
+        let guessed = finger.block_in(section, (key, at));
+        let number = guessed.unwrap_or_else(|| {
+            let mut descent = section.tree.root();
+            let is_begun = |block| is_upto(section.index.name(block), key, at);
+            while section.tree.descend(&mut descent, key, is_begun) {}
+            descent.place
+        });
+        let block = self.block(section, number, None)?;
+        let rows = match guessed.and_then(|_| finger.rows_in(&block, (key, at))) {
+            Some(rows) => rows,
+            None => block.count_while(
                 #[inline(always)]
                 |name| is_upto(name, key, at),
-            )
-            .checked_sub(1);
+            ),
+        };
+        finger.move_to(section.first_block + number, rows);
+        let row = rows.checked_sub(1);
         Ok(row.filter(|row| block.key(*row) == key).map(|row| (block, row)))
     }
 

@@ -23,6 +23,7 @@ const BITS_PER_KEY: usize = 10;
 const CACHE_ENTRY_BYTES: usize = 128;
 
 /// The hash by which a filter knows a key.
+#[inline]
 pub(crate) fn hash_of(key: &[u8]) -> u64 {
     xxh3_64(key)
 }
@@ -56,10 +57,13 @@ impl Filter {
         (self.0.len() + CACHE_ENTRY_BYTES) as u64
     }
 
+    #[inline(always)]
     pub(super) fn insert(&mut self, hash: u64) {
         let line = self.line_of(hash);
-        let line = &mut self.0[line..][..LINE_BYTES];
-        probes(hash).for_each(|(byte, bit)| line[byte] |= bit);
+        let (words, _) = self.0[line..][..LINE_BYTES].as_chunks_mut();
+        for (word, bit) in probes(hash) {
+            words[word] = (u64::from_le_bytes(words[word]) | 1 << bit).to_le_bytes();
+        }
     }
 
     /// Loads the bits of a key, see [`touch`](crate::touch::touch).
@@ -72,9 +76,9 @@ impl Filter {
     /// Whether a key with this hash may have been inserted.
     #[inline]
     pub(crate) fn may_have(&self, hash: u64) -> bool {
-        let line = &self.0[self.line_of(hash)..][..LINE_BYTES];
+        let (words, _) = self.0[self.line_of(hash)..][..LINE_BYTES].as_chunks();
         // To stop at the first missing bit would be a branch that the processor cannot predict.
-        probes(hash).fold(0, |missing, (byte, bit)| missing | bit & !line[byte]) == 0
+        probes(hash).fold(1, |all, (word, bit)| all & u64::from_le_bytes(words[word]) >> bit) != 0
     }
 
     /// Frees the memory that `keys` keys do not need. Each line takes the bits of the line half of
@@ -97,13 +101,13 @@ impl Filter {
     }
 }
 
-/// The bits of a key in its line: the number of a byte, and the bit in it.
+/// The bits of a key in its line: the number of a little-endian word, and that of the bit in it.
 #[inline(always)]
-fn probes(hash: u64) -> impl Iterator<Item = (usize, u8)> {
+fn probes(hash: u64) -> impl Iterator<Item = (usize, usize)> {
     let places = (hash ^ (hash >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     (0..PROBES).map(move |probe| {
         let place = (places >> (probe * PLACE_BITS)) as usize % (LINE_BYTES * 8);
-        (place / 8, 1 << (place % 8))
+        (place / 64, place % 64)
     })
 }
 

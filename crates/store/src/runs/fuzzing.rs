@@ -46,7 +46,7 @@ pub fn example() -> [Vec<u8>; 2] {
     let names = ["a", "ab", "b"].map(|key| row_name(key.as_bytes(), Timestamp::last_at(Hlc::ZERO)));
     let (mut builder, mut block, mut index) = (BlockBuilder::default(), Vec::new(), Vec::new());
     for name in &names {
-        builder.add(name, Some(b"value"));
+        builder.add(cut(name).0, Timestamp::last_at(Hlc::ZERO), Some(b"value"));
     }
     builder.finish(&mut block);
     let whole = Index {

@@ -16,6 +16,7 @@ mod erased;
 mod fetch;
 mod file;
 mod filter;
+mod finger;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod keys;
@@ -35,7 +36,9 @@ pub(super) use fetch::fetch;
 pub(super) use file::{FileEntry, Hole, RunFile};
 pub(super) use filter::{Filter, hash_of};
 pub(super) use keys::KeyCursor;
-pub(super) use name::{FRONT, RowName, compare as order_of_names, compare_keys, precedes, row_name, split_timestamp};
+pub(super) use name::{
+    FRONT, compare as order_of_names, compare_keys, count_while, precedes, row_name, split_timestamp,
+};
 pub(super) use probe::{Probe, sample};
 pub(super) use row::{Row, RowCopy};
 pub(super) use run::{Part, Run, RunEntry, Totals};

@@ -15,7 +15,7 @@ use plimsoll_core::time::{Hlc, Timestamp};
 /// Bytes of a timestamp in the name of a row.
 pub(super) const TIMESTAMP_BYTES: usize = 12;
 
-const DELETION: u8 = 0;
+pub(super) const DELETION: u8 = 0;
 pub(super) const VALUE: u8 = 1;
 
 /// The timestamp in front of all others.
@@ -30,38 +30,17 @@ pub(super) fn is_row(name: &[u8], content: &[u8]) -> bool {
     name.len() >= TIMESTAMP_BYTES && matches!(content, [DELETION] | [VALUE, ..])
 }
 
-/// Adds the content of a row with this value; none is a deletion.
-pub(super) fn add_content(value: Option<&[u8]>, out: &mut Vec<u8>) {
-    match value {
-        Some(value) => {
-            out.push(VALUE);
-            out.extend_from_slice(value);
-        }
-        None => out.push(DELETION),
-    }
-}
-
-/// Builds the names of rows in one buffer.
-#[derive(Debug, Default)]
-pub(crate) struct RowName(Vec<u8>);
-
-impl RowName {
-    /// The name of the row of `key` at `at`.
-    #[inline]
-    pub(crate) fn of(&mut self, key: &[u8], at: Timestamp) -> &[u8] {
-        self.0.clear();
-        self.0.extend_from_slice(key);
-        let at = u128::from(at.hlc.bits()) << 32 | u128::from(at.node.number());
-        self.0.extend_from_slice(&at.to_be_bytes()[16 - TIMESTAMP_BYTES..]);
-        &self.0
-    }
+#[inline(always)]
+pub(super) fn bytes_of(at: Timestamp) -> [u8; TIMESTAMP_BYTES] {
+    let mut bytes = [0; TIMESTAMP_BYTES];
+    bytes[..8].copy_from_slice(&at.hlc.bits().to_be_bytes());
+    bytes[8..].copy_from_slice(&at.node.number().to_be_bytes());
+    bytes
 }
 
 /// The name of the row of `key` at `at`.
 pub(crate) fn row_name(key: &[u8], at: Timestamp) -> Vec<u8> {
-    let mut name = RowName(Vec::with_capacity(key.len() + TIMESTAMP_BYTES));
-    name.of(key, at);
-    name.0
+    [key, &bytes_of(at)].concat()
 }
 
 /// The order of names: by key, and then by timestamp.
@@ -109,7 +88,7 @@ pub(crate) fn precedes(key: &[u8], other: &[u8], direction: Direction) -> bool {
 /// How many of `places` ordered places satisfy `is_before`, from the first one on. No place behind
 /// them may satisfy it.
 #[inline]
-pub(super) fn count_while(places: usize, is_before: impl Fn(usize) -> bool) -> usize {
+pub(crate) fn count_while(places: usize, is_before: impl Fn(usize) -> bool) -> usize {
     let (mut first, mut left) = (0, places);
     while left > 1 {
         let middle = first + left / 2;

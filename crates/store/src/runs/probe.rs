@@ -1,4 +1,5 @@
-//! Looks at single rows for the upkeep of runs, past the cache, which is for the reads of users.
+//! Looks at single rows for the upkeep of runs. It adds nothing to the cache, which is for the
+//! reads of users.
 
 use std::sync::Arc;
 
@@ -33,7 +34,10 @@ impl Last {
         let wanted = (file.entry().number, section.first_block + number);
         let last = match self.block.take().filter(|(last, _)| *last == wanted) {
             Some(last) => last,
-            None => (wanted, file.read(section, number..number + 1)?.swap_remove(0)),
+            None => match file.cache.peek(wanted) {
+                Some(block) => (wanted, block),
+                None => (wanted, file.read(section, number..number + 1)?.swap_remove(0)),
+            },
         };
         Ok(&self.block.insert(last).1)
     }

@@ -265,17 +265,24 @@ impl Run {
         (key, at): (&[u8], Timestamp),
         read: impl FnOnce(Row<'_>) -> T,
     ) -> Result<Option<T>, StoreError> {
-        Ok(Self::locate(runs, (key, at))?.map(|(block, row)| read(block.row(row))))
+        Ok(Self::locate(runs, (key, at), hash_of(key))?.map(|(block, row)| read(block.row(row))))
     }
 
-    /// The same for the version in that row.
-    pub(crate) fn version(runs: &[Arc<Self>], (key, at): (&[u8], Timestamp)) -> Result<Option<Version>, StoreError> {
-        Ok(Self::locate(runs, (key, at))?.map(|(block, row)| block.version(block.span(row))))
+    /// The same for the version in that row. The key has [this hash](hash_of).
+    pub(crate) fn version(
+        runs: &[Arc<Self>],
+        (key, at): (&[u8], Timestamp),
+        hash: u64,
+    ) -> Result<Option<Version>, StoreError> {
+        Ok(Self::locate(runs, (key, at), hash)?.map(|(block, row)| block.version(block.span(row))))
     }
 
     #[inline(always)]
-    fn locate(runs: &[Arc<Self>], (key, at): (&[u8], Timestamp)) -> Result<Option<(Block, usize)>, StoreError> {
-        let hash = hash_of(key);
+    fn locate(
+        runs: &[Arc<Self>],
+        (key, at): (&[u8], Timestamp),
+        hash: u64,
+    ) -> Result<Option<(Block, usize)>, StoreError> {
         for run in runs {
             let part = run.part_for(key);
             if let Some(section) = part.section_with(key, hash)?

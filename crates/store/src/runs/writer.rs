@@ -11,7 +11,7 @@ use super::compression;
 use super::directory::{Directory, SectionEntry};
 use super::file::{FileEntry, FileIndex, RunFile, file_name};
 use super::filter::{Filter, hash_of};
-use super::name::{compare_keys, cut, timestamp_of};
+use super::name::{FRONT, TIMESTAMP_BYTES, bytes_of, compare_keys, cut, row_name, timestamp_of};
 use super::row::Row;
 use super::section::{Index, Section};
 use crate::StoreError;
@@ -19,6 +19,7 @@ use crate::disk::{Disk, File};
 use crate::touch::touch;
 use plimsoll_core::codec;
 use plimsoll_core::key::{Key, TRANSIENT_PREFIX};
+use plimsoll_core::time::Timestamp;
 
 /// How many bytes are written and made durable at once. If hundreds of MiB were synced at the end,
 /// the log, which is on the same medium, would wait for them.
@@ -63,8 +64,10 @@ pub(crate) struct FileWriter {
     block: BlockBuilder,
     /// Blocks that are not written yet.
     buffer: Vec<u8>,
-    /// The name of the last row.
-    last: Vec<u8>,
+    /// The last key of the last block that has ended.
+    ended_key: Vec<u8>,
+    /// The timestamp of the last row.
+    last_at: Timestamp,
     /// The cache that keeps its blocks for reads that come soon.
     cache: Option<Arc<BlockCache>>,
     compresses: bool,
@@ -100,7 +103,8 @@ impl FileWriter {
             index: Index::default(),
             block: BlockBuilder::default(),
             buffer: Vec::new(),
-            last: Vec::new(),
+            ended_key: Vec::new(),
+            last_at: FRONT,
             cache: None,
             compresses: false,
             chains: Vec::new(),
@@ -153,19 +157,23 @@ impl FileWriter {
 
     /// Adds a row of another run.
     pub(crate) fn add_row(&mut self, row: Row<'_>) -> Result<(), StoreError> {
-        self.add(row.name, row.value())
+        self.add_named(row.name, row.value())
+    }
+
+    pub(crate) fn add_named(&mut self, name: &[u8], value: Option<&[u8]>) -> Result<(), StoreError> {
+        let (key, at) = cut(name);
+        self.add(key, timestamp_of(at), value)
     }
 
     /// Adds a row with this value; none is a deletion. Panics unless the row's name is above that
     /// of the last row.
-    pub(crate) fn add(&mut self, name: &[u8], value: Option<&[u8]>) -> Result<(), StoreError> {
-        let (key, at) = cut(name);
+    #[inline(always)]
+    pub(crate) fn add(&mut self, key: &[u8], at: Timestamp, value: Option<&[u8]>) -> Result<(), StoreError> {
         let is_first = self.entry.rows == 0;
         let covers = !is_first && {
-            let (last_key, last_at) = cut(&self.last);
-            let by_key = compare_keys(last_key, key);
+            let by_key = compare_keys(self.block.last_key().unwrap_or(&self.ended_key), key);
             assert!(
-                by_key.then_with(|| last_at.cmp(at)).is_lt(),
+                by_key.is_lt() || by_key.is_eq() && self.last_at < at,
                 "a run is written in order"
             );
             by_key.is_eq()
@@ -184,12 +192,12 @@ impl FileWriter {
             // The last block has only covered versions, which hardly any read asks for.
             cache.remove((self.entry.number, self.first_block + self.index.lengths.len() - 1));
         }
-        let hlc = timestamp_of(at).hlc;
+        let hlc = at.hlc;
         if covers || value.is_none() {
             self.entry.garbage += 1;
             self.entry.garbage_until = self.entry.garbage_until.max(hlc);
         }
-        let bytes = (name.len() + value.map_or(0, <[u8]>::len)) as u64;
+        let bytes = (key.len() + TIMESTAMP_BYTES + value.map_or(0, <[u8]>::len)) as u64;
         let live = if value.is_some() && !key.starts_with(TRANSIENT_PREFIX) {
             bytes
         } else {
@@ -198,23 +206,28 @@ impl FileWriter {
         self.live_bytes = self.live_bytes + live - if covers { self.last_bytes } else { 0 };
         (self.row_bytes, self.last_bytes) = (self.row_bytes + bytes, live);
         self.entry.rows += 1;
-        self.entry.newest = self.entry.newest.max(Some(hlc));
         if self.block.is_empty() {
-            self.index.names.extend_from_slice(name);
-            self.index.name_ends.push(self.index.names.len() as u64);
-            self.index.newest.push(hlc);
+            self.begin_block(key, at);
         } else if let Some(newest) = self.index.newest.last_mut() {
             *newest = hlc.max(*newest);
         }
-        self.block.add(name, value);
-        self.last.clear();
-        self.last.extend_from_slice(name);
+        self.block.add(key, at, value);
+        self.last_at = at;
         if self.block.bytes() >= BLOCK_BYTES {
             self.end_block()?;
         }
         Ok(())
     }
 
+    #[inline(never)]
+    fn begin_block(&mut self, key: &[u8], at: Timestamp) {
+        self.index.names.extend_from_slice(key);
+        self.index.names.extend_from_slice(&bytes_of(at));
+        self.index.name_ends.push(self.index.names.len() as u64);
+        self.index.newest.push(at.hlc);
+    }
+
+    #[inline]
     fn is_section_full(&self, paging: &Paging) -> bool {
         self.index.lengths.len() >= SECTION_BLOCKS
             || self.index.names.len() >= SECTION_NAME_BYTES
@@ -230,7 +243,7 @@ impl FileWriter {
         self.filter.shrink_to(self.keys);
         let index = Index {
             filter: self.filter.bytes().to_vec(),
-            last: self.last.clone(),
+            last: row_name(&self.ended_key, self.last_at),
             ..std::mem::take(&mut self.index)
         };
         let start = self.buffer.len();
@@ -273,7 +286,7 @@ impl FileWriter {
     }
 
     /// Gives the versions of the last key their blocks to themselves, if they fill more than one.
-    #[inline]
+    #[inline(always)]
     fn end_chain(&mut self) -> Result<(), StoreError> {
         let blocks = self.index.name_ends.len();
         let chain = std::mem::replace(&mut self.chain_start, blocks)..blocks;
@@ -287,20 +300,26 @@ impl FileWriter {
     }
 
     fn end_block(&mut self) -> Result<(), StoreError> {
+        let last_key = self.block.last_key().expect("only a block with rows ends");
+        last_key.clone_into(&mut self.ended_key);
+        self.entry.newest = self.entry.newest.max(self.index.newest.last().copied());
         touch(self.hashes.iter().map(|hash| self.filter.touch(*hash)));
-        self.hashes.drain(..).for_each(|hash| self.filter.insert(hash));
+        for hash in &self.hashes {
+            self.filter.insert(*hash);
+        }
+        self.hashes.clear();
         let start = self.buffer.len();
         let rows = self.block.finish(&mut self.buffer);
         let block = &self.buffer[start..];
         if let Some(cache) = &self.cache
-            && !cut(&self.last).0.starts_with(TRANSIENT_PREFIX)
+            && !self.ended_key.starts_with(TRANSIENT_PREFIX)
         {
             let place = (self.entry.number, self.first_block + self.index.lengths.len());
             cache.insert(place, Block::built(cache.buffer(block.len()), block, rows));
         }
         // The contributions of a bulk write copy its rows, and would outweigh them. Small ones are
         // deleted too soon to be worth the effort.
-        let last = cut(&self.last).0;
+        let last = &self.ended_key;
         let copies_rows = last.starts_with(TRANSIENT_PREFIX) && block.len() >= 2 * BLOCK_BYTES;
         if self.compresses && (copies_rows || codec::table_in(last).is_some()) {
             compression::compress(&mut self.buffer, start);
@@ -378,22 +397,21 @@ impl FileWriter {
 
 #[cfg(test)]
 mod tests {
-    use super::super::RowName;
     use super::*;
 
     use crate::disk::SimulatedDisk;
-    use plimsoll_core::time::{Hlc, Timestamp};
+    use plimsoll_core::time::Hlc;
 
     #[test]
     fn the_cache_gets_the_newest_versions_of_hot_keys_and_not_their_history() {
         for bytes in [BLOCK_BYTES / 10, BLOCK_BYTES * 2] {
-            let (cache, mut name) = (Arc::new(BlockCache::new(64 << 20)), RowName::default());
+            let cache = Arc::new(BlockCache::new(64 << 20));
             let mut writer = FileWriter::create(&SimulatedDisk::new(1), "versions", 1, 3)
                 .unwrap()
                 .keep_in(&cache);
             for key in [b"a", b"b", b"c"] {
                 for at in (1..100).map(Hlc::from_bits).map(Timestamp::last_at) {
-                    writer.add(name.of(key, at), Some(&vec![7; bytes])).unwrap();
+                    writer.add(key, at, Some(&vec![7; bytes])).unwrap();
                 }
             }
             let run = writer.finish(&cache).unwrap().unwrap();
@@ -404,14 +422,14 @@ mod tests {
 
     #[test]
     fn transient_rows_are_neither_cached_nor_counted_as_live() {
-        let (cache, mut name) = (Arc::new(BlockCache::new(64 << 20)), RowName::default());
+        let cache = Arc::new(BlockCache::new(64 << 20));
         let mut writer = FileWriter::create(&SimulatedDisk::new(1), "versions", 1, 101)
             .unwrap()
             .keep_in(&cache);
         let transient = (0..100).map(|row| [TRANSIENT_PREFIX, &[row]].concat());
         for key in std::iter::once(b"a".to_vec()).chain(transient) {
             writer
-                .add(name.of(&key, Timestamp::last_at(Hlc::ZERO)), Some(&[7; BLOCK_BYTES]))
+                .add(&key, Timestamp::last_at(Hlc::ZERO), Some(&[7; BLOCK_BYTES]))
                 .unwrap();
         }
         let run = writer.finish(&cache).unwrap().unwrap();

@@ -37,6 +37,15 @@ pub(super) struct Stored<'a> {
     leap: usize,
 }
 
+/// The two numbers of a timestamp, which are encoded once for all versions of a write set.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Stamp {
+    pub(super) at: Timestamp,
+    bytes: [u8; 16],
+    /// How many of those follow the numbers.
+    unused: u8,
+}
+
 /// A version whose value lies elsewhere. None is a deletion.
 pub(super) type Borrowed<'a> = (Timestamp, Option<&'a [u8]>);
 
@@ -54,7 +63,7 @@ impl<'a> Stored<'a> {
 
     /// The place of the version before it, if a snapshot at or above `oldest` can see that.
     #[inline]
-    fn kept_before(self, oldest: Hlc) -> Option<usize> {
+    pub(super) fn kept_before(self, oldest: Hlc) -> Option<usize> {
         self.before.filter(|_| self.at.hlc > oldest)
     }
 }
@@ -75,12 +84,30 @@ impl Arena {
         self.bytes.len()
     }
 
-    /// Adds a version above the one at `before`. Returns its place.
-    pub(super) fn push(&mut self, at: Timestamp, value: Option<&[u8]>, before: Option<usize>) -> usize {
-        let place = self.bytes.len();
-        if place == 0 {
+    /// Encodes a timestamp. No other one may be encoded before a version is pushed with it.
+    #[inline]
+    pub(super) fn stamp(&mut self, at: Timestamp) -> Stamp {
+        if self.bytes.is_empty() {
             self.base = at.hlc.bits();
         }
+        let (mut bytes, mut length) = ([0; 16], 0_u8);
+        for mut number in [at.hlc.bits().wrapping_sub(self.base), at.node.number().into()] {
+            while number >= 0x80 {
+                bytes[usize::from(length)] = number as u8 | 0x80;
+                length += 1;
+                number >>= 7;
+            }
+            bytes[usize::from(length)] = number as u8;
+            length += 1;
+        }
+        let unused = 16 - length;
+        Stamp { at, bytes, unused }
+    }
+
+    /// Adds a version above the one at `before`. Returns its place.
+    #[inline(always)]
+    pub(super) fn push(&mut self, stamp: &Stamp, value: Option<&[u8]>, before: Option<usize>) -> usize {
+        let place = self.bytes.len();
         let (before, leap) = match before {
             None => (place, place),
             Some(before) if before / STRETCH_BYTES < place / STRETCH_BYTES => (before, before),
@@ -88,16 +115,21 @@ impl Arena {
         };
         let bytes = &mut self.bytes;
         write_number((place - before) as u64, bytes);
-        write_number(at.hlc.bits().wrapping_sub(self.base), bytes);
-        write_number(at.node.number().into(), bytes);
+        bytes.extend_from_slice(&stamp.bytes);
+        bytes.truncate(bytes.len() - usize::from(stamp.unused));
         write_number((before - leap) as u64, bytes);
-        write_number(value.map_or(0, |value| value.len() as u64 + 1), bytes);
-        self.bytes.extend_from_slice(value.unwrap_or_default());
+        match value {
+            Some(value) => {
+                write_number(value.len() as u64 + 1, bytes);
+                bytes.extend_from_slice(value);
+            }
+            None => bytes.push(0),
+        }
         place
     }
 
     /// The version at a place.
-    #[inline]
+    #[inline(always)]
     pub(super) fn get(&self, place: usize) -> Stored<'_> {
         let mut bytes = &self.bytes[place..];
         let before = place - read_number(&mut bytes) as usize;
@@ -144,14 +176,17 @@ impl Arena {
     /// The version at `newest`, and those before it that a snapshot at or above `oldest` can see.
     /// The newest comes first.
     pub(super) fn kept(&self, newest: usize, oldest: Hlc) -> impl Iterator<Item = Stored<'_>> {
-        std::iter::successors(Some(self.get(newest)), move |version| {
-            version.kept_before(oldest).map(|place| self.get(place))
+        let mut next = Some(newest);
+        std::iter::from_fn(move || {
+            let version = self.get(next?);
+            next = version.kept_before(oldest);
+            Some(version)
         })
     }
 }
 
 /// Writes seven bits a byte, the lowest first. The high bit says that more follow.
-#[inline]
+#[inline(always)]
 pub(super) fn write_number(mut number: u64, out: &mut Vec<u8>) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
@@ -193,7 +228,8 @@ mod tests {
             let value = |time: usize| writes[time].1.map(|length| vec![time as u8; length]);
             let (mut arena, mut newest) = (Arena::default(), [None; 3]);
             for (time, (key, _)) in writes.iter().enumerate() {
-                newest[*key] = Some(arena.push(at(*key, time), value(time).as_deref(), newest[*key]));
+                let stamp = arena.stamp(at(*key, time));
+                newest[*key] = Some(arena.push(&stamp, value(time).as_deref(), newest[*key]));
             }
             for (key, time) in (0..3).flat_map(|key| (0..writes.len()).map(move |time| (key, time))) {
                 let found = newest[key].and_then(|place| arena.reached(place, at(key, time)));

@@ -26,12 +26,10 @@ pub(super) struct CatalogRows {
     rows: Mutex<Rows>,
     /// All snapshots from this one on see the same rows.
     since: Option<Timestamp>,
-    /// Whether each of [`READ_BY_WRITES`] is known to be absent, as it mostly is.
+    /// Every write reads the unfinished deletions and the tables with history. This says whether
+    /// each of the two rows is known to be absent, as it mostly is.
     are_absent: [AtomicBool; 2],
 }
-
-/// The rows that every write reads: the unfinished deletions, and the tables with history.
-const READ_BY_WRITES: [&[u8]; 2] = [DELETIONS, HISTORIES];
 
 /// Whether this is the key of such a list, or of a group's copy of one.
 #[inline(always)]
@@ -64,8 +62,11 @@ impl CatalogRows {
 
     #[inline(always)]
     fn absence_of(&self, key: &Key) -> Option<&AtomicBool> {
-        let position = READ_BY_WRITES.iter().position(|row| key.as_bytes() == *row)?;
-        Some(&self.are_absent[position])
+        let bytes = key.as_bytes();
+        if bytes == DELETIONS {
+            return Some(&self.are_absent[0]);
+        }
+        (bytes == HISTORIES).then_some(&self.are_absent[1])
     }
 
     #[inline]

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::super::runs::{RowName, Run};
+use super::super::runs::Run;
 use super::super::{OutcomeTable, StoreError};
 use super::arena::Borrowed;
 use super::erasure::Erasure;
-use super::layer::Layer;
+use super::layer::{Layer, TOUCHED_AT_ONCE};
 use super::packed::Packed;
 use super::retained::Discarded;
 use super::state::{Settled, State, outcome_key};
@@ -173,13 +173,21 @@ fn write_versions(
     let geometry = Some(writing.geometry).filter(|one| layer.bytes() >= one.kept_bytes(stored));
     let cuts = geometry.map_or_else(Vec::new, |geometry| geometry.cuts(last_run, stored));
     let mut cuts = &cuts[..];
-    let (mut written, mut name, mut versions) = (0, RowName::default(), Vec::new());
+    let (mut written, mut versions) = (0, Vec::new());
     let oldest = if retained.is_some() {
         frozen.oldest
     } else {
         frozen.state.oldest
     };
-    for (key, mut chain) in layer.chains_from(None, oldest) {
+    // A deletion at or below the oldest snapshot is only needed to hide older rows. There are no
+    // older rows below the first run.
+    let is_void = |(at, value): &Borrowed<'_>| is_first && at.hlc <= frozen.oldest && value.is_none();
+    let places = layer.ordered_places();
+    for (index, place) in places.iter().enumerate() {
+        if index.is_multiple_of(TOUCHED_AT_ONCE) {
+            layer.touch(&places[index..places.len().min(index + TOUCHED_AT_ONCE)], oldest);
+        }
+        let (key, newest) = layer.newest_at(*place);
         if let Some(geometry) = &geometry
             && (file.is_full(geometry.file_bytes) || cuts.first().is_some_and(|cut| cut.as_bytes() <= key))
         {
@@ -189,23 +197,23 @@ fn write_versions(
                 file = writing.begin_versions(layer.keys() as u64)?;
             }
         }
-        let newest = chain.next().expect("a key has a version");
-        let mut kept = std::slice::from_ref(&newest);
-        if let Some(covered) = chain.next() {
+        let mut writes_newest = !is_void(&newest.version());
+        if newest.kept_before(oldest).is_some() {
             versions.clear();
-            versions.extend([newest, covered]);
-            versions.extend(chain);
+            versions.extend(layer.kept_at(*place, oldest));
             versions.reverse();
-            match &mut retained {
-                Some(retained) => retained.add(key, &versions),
-                None => kept = &versions,
+            if let Some(retained) = &mut retained {
+                retained.add(key, &versions);
+            } else {
+                for (at, value) in versions[..versions.len() - 1].iter().copied().skip_while(is_void) {
+                    file.add(key, at, value)?;
+                    written += 1;
+                    writes_newest = true;
+                }
             }
         }
-        // A deletion at or below the oldest snapshot is only needed to hide older rows. There are
-        // no older rows below the first run.
-        let is_void = |(at, value): &Borrowed<'_>| is_first && at.hlc <= frozen.oldest && value.is_none();
-        for (at, value) in kept.iter().copied().skip_while(is_void) {
-            file.add(name.of(key, at), value)?;
+        if writes_newest {
+            file.add(key, newest.at, newest.value)?;
             written += 1;
         }
     }
@@ -228,11 +236,11 @@ fn write_outcomes(writing: &mut Writing<'_>, outcomes: &OutcomeTable) -> Result<
     let ahead = TransactionId::from_parts(present_ms, [u8::MAX; 10]);
     let is_ahead = outcomes.highest() > Some(ahead);
     let mut run = writing.begin_file(if is_ahead { count } else { 0 })?;
-    let (mut value, mut name) = (Vec::new(), RowName::default());
+    let mut value = Vec::new();
     for (id, ended) in outcomes.behind(None) {
         let settled = Settled { id, ended };
         settled.write_value(&mut value);
-        run.add(name.of(&outcome_key(settled.id), settled.ended.effective), Some(&value))?;
+        run.add(&outcome_key(settled.id), settled.ended.effective, Some(&value))?;
     }
     if let Some(run) = writing.end_outcomes(run)? {
         writing.next.outcomes.insert(0, run);

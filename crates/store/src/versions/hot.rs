@@ -8,12 +8,12 @@
 //! belongs to one set of slots, whose rows are replaced in turn once it is full. The hash is fixed:
 //! it decides which reads go to the disk, and a simulated disk may fail them.
 
-use xxhash_rust::xxh3::xxh3_64;
-
+use crate::runs::hash_of;
 use crate::touch::touch;
 use plimsoll_core::codec::is_only_annex;
+use plimsoll_core::id::NodeId;
 use plimsoll_core::key::{Key, KeyRange, Value};
-use plimsoll_core::time::Timestamp;
+use plimsoll_core::time::{Hlc, Timestamp};
 
 /// Larger values would push many others out, and take long to decode in any case.
 const VALUE_BYTES_MAX: usize = 2 << 10;
@@ -34,21 +34,23 @@ const SET_BYTES: usize = size_of::<Tags>() + size_of::<u8>() + WAYS * size_of::<
 #[repr(align(64))]
 struct Row {
     key: Key,
-    at: Timestamp,
     value: Value,
+    /// A timestamp as a whole would leave no room for the address.
+    hlc: Hlc,
+    node: NodeId,
+    address: Address,
 }
+
+const _: () = assert!(size_of::<Option<Row>>() == 64);
 
 /// A byte for each slot of a set: zero if it is free, and otherwise seven bits of its key's hash
 /// below a set bit. A search looks at all of them at once, and at few rows but the right one.
 #[derive(Clone, Copy, Debug, Default)]
 struct Tags([u8; WAYS]);
 
-/// The set of a key, and its tag.
-#[derive(Clone, Copy)]
-struct Address {
-    set: usize,
-    tag: u8,
-}
+/// The tag of a key, above 24 bits of its hash that choose its set.
+#[derive(Clone, Copy, Debug)]
+struct Address(u32);
 
 /// The hot rows of one store.
 #[derive(Debug, Default)]
@@ -62,9 +64,36 @@ pub(super) struct HotRows {
     /// The bytes of keys and values that are too long to lie in their slot.
     apart_bytes: usize,
     bytes_max: usize,
+    /// A bit for the length of each key that has been here, modulo 64. Most keys of index entries
+    /// are ruled out by that alone.
+    lengths: u64,
+}
+
+impl Address {
+    #[inline(always)]
+    fn of(hash: u64) -> Self {
+        Self(((hash >> 56) as u32 | 0x80) << 24 | hash as u32 & 0xff_ffff)
+    }
+
+    #[inline(always)]
+    fn tag(self) -> u8 {
+        (self.0 >> 24) as u8
+    }
+
+    /// Its set among so many, which is a power of two.
+    #[inline(always)]
+    fn set(self, sets: usize) -> usize {
+        self.0 as usize & 0xff_ffff & sets.wrapping_sub(1)
+    }
 }
 
 impl Tags {
+    /// This takes a few instructions for all ways together, as long as the loop has no exit.
+    #[inline(always)]
+    fn has(self, tag: u8) -> bool {
+        self.0.iter().fold(false, |has, own| has | (*own == tag))
+    }
+
     /// The ways that have this tag, ascending.
     #[inline(always)]
     fn ways(self, tag: u8) -> impl Iterator<Item = usize> {
@@ -113,41 +142,49 @@ impl HotRows {
         }
     }
 
-    #[inline]
-    fn address_of(&self, key: &Key) -> Option<Address> {
-        let (mask, hash) = (self.tags.len().checked_sub(1)?, xxh3_64(key.as_bytes()));
-        Some(Address {
-            set: hash as usize & mask,
-            tag: (hash >> 56) as u8 | 0x80,
-        })
+    /// Whether `key` may be here.
+    #[inline(always)]
+    fn may_have(&self, key: &Key) -> bool {
+        self.lengths >> (key.len() % 64) & 1 != 0
     }
 
     /// The slots that may hold the key with this address.
     #[inline(always)]
-    fn candidates(&self, Address { set, tag }: Address) -> impl Iterator<Item = usize> + use<> {
-        let first = set * WAYS;
-        self.tags[set].ways(tag).map(move |way| first | way)
+    fn candidates(&self, address: Address) -> impl Iterator<Item = usize> + use<> {
+        let set = address.set(self.tags.len());
+        self.tags[set].ways(address.tag()).map(move |way| (set * WAYS) | way)
     }
 
     #[inline(always)]
     fn find(&self, address: Address, key: &Key) -> Option<usize> {
+        if !self.tags.get(address.set(self.tags.len()))?.has(address.tag()) {
+            return None;
+        }
         let has_key = |slot: &usize| self.slots[*slot].as_ref().is_some_and(|row| row.key == *key);
         self.candidates(address).find(has_key)
     }
 
-    /// The newest version of `key`, if it is here and a snapshot at `at` sees it.
-    #[inline]
-    pub(super) fn reached(&self, key: &Key, at: Timestamp) -> Option<(Timestamp, Value)> {
-        let row = self.slots[self.find(self.address_of(key)?, key)?].as_ref()?;
-        (row.at <= at).then(|| (row.at, row.value.clone()))
+    /// The newest version of `key`, which has [this hash](hash_of), if it is here and a snapshot at
+    /// `at` sees it.
+    #[inline(always)]
+    pub(super) fn reached(&self, key: &Key, hash: u64, at: Timestamp) -> Option<(Timestamp, Value)> {
+        let row = self.slots[self.find(Address::of(hash), key)?].as_ref()?;
+        let written = Timestamp {
+            hlc: row.hlc,
+            node: row.node,
+        };
+        (written <= at).then(|| (written, row.value.clone()))
     }
 
     /// [Touches](crate::touch) the rows of `keys`, and removes the keys that are probably
     /// here from the list.
     pub(super) fn fetch(&self, keys: &mut Vec<&Key>) {
-        let mut addresses = Vec::with_capacity(keys.len());
-        addresses.extend(keys.iter().filter_map(|key| self.address_of(key)));
-        touch(addresses.iter().map(|address| self.tags[address.set].0[0]));
+        let sets = self.tags.len();
+        if sets == 0 {
+            return;
+        }
+        let addresses = Vec::from_iter(keys.iter().map(|key| Address::of(hash_of(key.as_bytes()))));
+        touch(addresses.iter().map(|address| self.tags[address.set(sets)].0[0]));
         let (mut addresses, mut touched) = (addresses.into_iter(), false);
         keys.retain(|_| {
             let slot = addresses.next().and_then(|address| self.candidates(address).next());
@@ -158,33 +195,60 @@ impl HotRows {
     }
 
     /// Notes the newest version of a key. `None` is a deletion.
+    #[inline(always)]
     pub(super) fn put(&mut self, key: Key, at: Timestamp, value: Option<Value>) {
+        match value {
+            Some(value) if is_worth_keeping(&value) => self.keep(key, at, value),
+            _ => self.forget(&key),
+        }
+    }
+
+    /// Notes that the newest version of a key is not to be kept.
+    #[inline(always)]
+    pub(super) fn forget(&mut self, key: &Key) {
+        if self.may_have(key)
+            && let Some(slot) = self.find(Address::of(hash_of(key.as_bytes())), key)
+        {
+            self.remove(slot);
+        }
+    }
+
+    fn keep(&mut self, mut key: Key, at: Timestamp, mut value: Value) {
         if self.rows >= self.slots.len() / 2 {
             self.grow();
         }
-        let Some(address) = self.address_of(&key) else { return };
-        let (own, value) = (self.find(address, &key), value.filter(is_worth_keeping));
-        if let Some(own) = own {
-            let bytes_left = self.bytes_max - self.bytes();
-            match (
-                &mut self.slots[own],
-                value.as_ref().map(|value| apart_bytes(value.len())),
-            ) {
-                (Some(row), Some(bytes)) if bytes <= bytes_left => {
+        if self.tags.is_empty() {
+            return;
+        }
+        // Either may lie in a buffer with the rest of its write set.
+        key.detach();
+        value.detach();
+        let address = Address::of(hash_of(key.as_bytes()));
+        if let Some(own) = self.find(address, &key) {
+            let (bytes, bytes_left) = (apart_bytes(value.len()), self.bytes_max - self.bytes());
+            match &mut self.slots[own] {
+                Some(row) if bytes <= bytes_left => {
                     self.apart_bytes = self.apart_bytes + bytes - apart_bytes(row.value.len());
-                    (row.at, row.value) = (at, value.unwrap_or_default());
+                    (row.hlc, row.node, row.value) = (at.hlc, at.node, value);
                     return;
                 }
                 _ => self.remove(own),
             }
         }
-        if let Some(value) = value {
-            self.add(address, Row { key, at, value });
-        }
+        self.add(Row {
+            key,
+            value,
+            hlc: at.hlc,
+            node: at.node,
+            address,
+        });
     }
 
-    fn add(&mut self, Address { set, tag }: Address, row: Row) {
+    #[inline(always)]
+    fn add(&mut self, row: Row) {
+        let (set, tag) = (row.address.set(self.tags.len()), row.address.tag());
         let bytes = row.apart_bytes();
+        self.lengths |= 1 << (row.key.len() % 64);
         // Two rows may go, so the room of rows that are no longer written goes to others in time.
         for _ in 0..=2 {
             let fits = self.bytes() + bytes <= self.bytes_max;
@@ -236,10 +300,12 @@ impl HotRows {
         let slots = Vec::from_iter(std::iter::repeat_with(|| None).take(sets * WAYS));
         let before = std::mem::replace(&mut self.slots, slots);
         (self.tags, self.turns) = (vec![Tags::default(); sets], vec![0; sets]);
+        // A set gets rows from only one that was before, so they fit.
+        let mut taken = vec![0_u8; sets];
         for row in before.into_iter().flatten() {
-            let Address { set, tag } = self.address_of(&row.key).expect("there are sets");
-            let free = self.tags[set].ways(0).next();
-            let way = free.expect("a set gets rows from only one that was before");
+            let (set, tag) = (row.address.set(sets), row.address.tag());
+            let way = usize::from(taken[set]);
+            taken[set] += 1;
             (self.tags[set].0[way], self.slots[set * WAYS + way]) = (tag, Some(row));
         }
     }
@@ -255,7 +321,11 @@ mod tests {
     use crate::testing::at;
 
     fn key(number: u16) -> Key {
-        Key::new(number.to_be_bytes())
+        Key::joined([&number.to_be_bytes(), &[0; 2][..usize::from(number % 3)]])
+    }
+
+    fn reached(hot: &HotRows, key: &Key, time: u64) -> Option<(Timestamp, Value)> {
+        hot.reached(key, hash_of(key.as_bytes()), at(time))
     }
 
     #[test]
@@ -264,7 +334,7 @@ mod tests {
             let mut hot = HotRows::within(bytes_max);
             (0..10_000).for_each(|number| hot.put(key(number), at(number.into()), Some(Value::new([7; 100]))));
             numbers
-                .filter(|number| hot.reached(&key(*number), at(10_000)).is_some())
+                .filter(|number| reached(&hot, &key(*number), 10_000).is_some())
                 .count()
         };
         assert!(kept(16 << 20, 0..10_000) > 9_900);
@@ -288,12 +358,12 @@ mod tests {
                 } else {
                     hot.put(key(number), at(time), value.clone());
                     newest.insert(key(number), value.map(|value| (at(time), value)));
-                    prop_assert_eq!(hot.reached(&key(number), at(time - 1)), None);
+                    prop_assert_eq!(reached(&hot, &key(number), time - 1), None);
                 }
                 prop_assert!(hot.bytes() <= bytes_max);
             }
             for key in (0..300).map(key) {
-                let found = hot.reached(&key, at(1_000));
+                let found = reached(&hot, &key, 1_000);
                 prop_assert!(found.is_none() || found.as_ref() == newest.get(&key).and_then(Option::as_ref));
             }
         }

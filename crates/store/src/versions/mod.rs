@@ -10,6 +10,7 @@
 
 mod arena;
 mod catalog;
+mod chains;
 mod erasure;
 mod fault;
 mod flush;
@@ -374,21 +375,35 @@ impl DiskVersions {
 
     /// Looks for the version of `key` that a snapshot at `at` sees.
     fn search(&self, key: &Key, at: Timestamp) -> Option<Versioned> {
-        if let Some((timestamp, value)) = self.hot.reached(key, at) {
+        let bytes = key.as_bytes();
+        let hash = runs::hash_of(bytes);
+        if let Some((timestamp, value)) = self.hot.reached(key, hash, at) {
             return Some(Versioned { timestamp, value });
         }
-        let in_memory = self
-            .unflushed()
-            .find_map(|layer| layer.reached(key, at))
-            .or_else(|| self.retained.seen_at(at).find_map(|retained| retained.reached(key, at)));
-        let (timestamp, value) = match in_memory {
+        let (timestamp, value) = match self.reached_in_layers(key, at) {
             Some(version) => arena::owned(version),
-            None => self.read(|reader| read::reached_on_disk(reader, key, at))?,
+            None => self.read(|reader| read::reached_on_disk(reader, bytes, hash, at))?,
         };
         let is_erased = self
             .erasures()
-            .any(|erasure| erasure.at <= at && erasure.hides(key.as_bytes(), timestamp));
+            .any(|erasure| erasure.at <= at && erasure.hides(bytes, timestamp));
         value.filter(|_| !is_erased).map(|value| Versioned { timestamp, value })
+    }
+
+    #[inline(always)]
+    fn reached_in_layers(&self, key: &Key, at: Timestamp) -> Option<arena::Borrowed<'_>> {
+        if let found @ Some(_) = self.active.reached(key.as_bytes(), at) {
+            return found;
+        }
+        if let Some(frozen) = &self.frozen
+            && let found @ Some(_) = frozen.layer.reached(key.as_bytes(), at)
+        {
+            return found;
+        }
+        if !self.retained.is_seen_at(at) {
+            return None;
+        }
+        self.retained.seen_at(at).find_map(|retained| retained.reached(key, at))
     }
 
     /// The result of a read of the last flush. After a failure it is empty.
@@ -412,7 +427,7 @@ impl DiskVersions {
 
     /// Deletes a range without reading it.
     fn erase(&mut self, range: &KeyRange, at: Timestamp) {
-        self.gaps.written(range.start(), at, true);
+        self.gaps.begin_writes(at);
         self.hot.erase(range);
         self.catalog.forget(Some(at));
         self.erasures.push(Erasure::new(range.clone(), at));
@@ -478,33 +493,55 @@ impl DiskVersions {
         layers
     }
 
-    /// Puts a version, except that a new key has yet to be [ordered](Layer::order_from). Unless it
-    /// `is_hot`, it only takes an earlier one out of the hot rows.
+    /// Puts at least one version. Their keys must ascend. Unless they `are_hot`, they only take
+    /// earlier ones out of the hot rows.
     #[inline(always)]
-    fn add_version(&mut self, key: Key, at: Timestamp, value: Option<Value>, is_hot: bool) {
+    fn add_versions(&mut self, at: Timestamp, writes: impl IntoIterator<Item = (Key, Option<Value>)>, are_hot: bool) {
         let below = self.frozen.as_ref().map_or(&self.reader.state, |frozen| &frozen.state);
         // If the timestamp is above everything that was flushed, no search is needed.
-        if Some(at) <= below.highest
-            && self.active.newest(&key).is_none()
-            && let Some(last) = self.newest_below(&key).filter(|last| *last >= at)
+        let may_be_late = Some(at) <= below.highest;
+        let has_gaps = self.gaps.begin_writes(at);
+        let known_keys = self.active.keys();
+        let stamp = self.active.stamp(at);
+        for (key, value) in writes {
+            if may_be_late {
+                self.assert_is_newest(&key, at);
+            }
+            if has_gaps && value.is_some() {
+                self.gaps.split(&key);
+            }
+            if catalog::is_listed(&key) {
+                self.catalog.forget_row(&key, at);
+            }
+            self.active
+                .add(key.as_bytes(), &stamp, value.as_ref().map(Value::as_bytes));
+            if are_hot {
+                self.hot.put(key, at, value);
+            } else {
+                self.hot.forget(&key);
+            }
+        }
+        self.active.order_from(known_keys);
+    }
+
+    /// The active layer makes that check for the keys that it has.
+    #[cold]
+    fn assert_is_newest(&self, key: &Key, at: Timestamp) {
+        if self.active.newest(key).is_none()
+            && let Some(last) = self.newest_below(key).filter(|last| *last >= at)
         {
             panic!("{key} has a version at {last}, so none can be written at {at}");
         }
-        self.gaps.written(&key, at, value.is_none());
-        if catalog::is_listed(&key) {
-            self.catalog.forget_row(&key, at);
-        }
-        self.active.add(&key, at, value.as_ref().map(Value::as_bytes));
-        self.hot.put(key, at, value.filter(|_| is_hot));
     }
 
     /// The timestamp of the newest version of `key` below the active layer.
     fn newest_below(&self, key: &Key) -> Option<Timestamp> {
         let frozen = self.frozen.as_ref().and_then(|frozen| frozen.layer.newest(key));
+        let (key, hash) = (key.as_bytes(), runs::hash_of(key.as_bytes()));
         match frozen {
             Some(at) => Some(at),
             None => self
-                .read(|reader| read::reached_on_disk(reader, key, Timestamp::last_at(Hlc::MAX)))
+                .read(|reader| read::reached_on_disk(reader, key, hash, Timestamp::last_at(Hlc::MAX)))
                 .map(|(at, _)| at),
         }
     }
@@ -628,19 +665,16 @@ impl Versions for DiskVersions {
     }
 
     fn put(&mut self, key: Key, at: Timestamp, value: Option<Value>) {
-        let known_keys = self.active.keys();
-        self.add_version(key, at, value, true);
-        self.active.order_from(known_keys);
+        self.add_versions(at, [(key, value)], true);
     }
 
     fn put_all(&mut self, at: Timestamp, writes: WriteSet) {
-        let known_keys = self.active.keys();
-        // More keys are written by a restore or a pass over a table, and are not read again soon.
-        let is_hot = writes.len() <= 4_096;
-        for (key, value) in writes {
-            self.add_version(key, at, value, is_hot);
+        if writes.is_empty() {
+            return;
         }
-        self.active.order_from(known_keys);
+        // More keys are written by a restore or a pass over a table, and are not read again soon.
+        let are_hot = writes.len() <= 4_096;
+        self.add_versions(at, writes, are_hot);
     }
 
     fn delete_range(&mut self, range: &KeyRange, at: Timestamp) {

@@ -12,14 +12,19 @@ use std::ops::Bound;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::stretches::{Chain, Chains, Stretches, chain_at, places_between, sorted};
-use plimsoll_core::key::Key;
+use super::chains::Chains;
+use super::stretches::{Stretches, places_between, sorted};
+use crate::runs::{compare_keys, count_while};
+use plimsoll_core::key::{Key, Value};
 
 /// Fewer keys are not worth a stretch.
 const STRETCH_KEYS_MIN: usize = 48;
 
-/// Chains by their keys, ascending.
-pub(super) type Ordered<'a> = Box<dyn DoubleEndedIterator<Item = Chain<'a>> + 'a>;
+/// The estimated size of a key in an order that is kept, whose nodes are about half full.
+const KEPT_KEY_BYTES: u64 = 64;
+
+/// Places in the ascending order of their keys.
+pub(super) type Ordered<'a> = Box<dyn DoubleEndedIterator<Item = usize> + 'a>;
 
 /// The places of a layer's chains, in the order of their keys.
 #[derive(Debug, Default)]
@@ -36,6 +41,8 @@ enum Singles {
     /// Updated with every new key.
     Kept {
         places: BTreeMap<Key, usize>,
+        /// About how much memory these take.
+        bytes: u64,
         is_asked: AtomicBool,
     },
 }
@@ -52,6 +59,7 @@ impl Order {
         let singles = match &self.singles {
             Singles::Kept { is_asked, .. } if is_asked.load(Ordering::Relaxed) => Singles::Kept {
                 places: BTreeMap::new(),
+                bytes: 0,
                 is_asked: AtomicBool::new(false),
             },
             _ => Singles::default(),
@@ -72,50 +80,73 @@ impl Order {
     /// Adds the key at `first`, together with the rest of its table if that is worth a stretch.
     /// Returns the next place. A stretch over several tables would overlap most scans.
     fn add_next(&mut self, chains: &Chains, first: usize) -> usize {
-        let key = chain_at(chains, first).0.as_bytes();
+        let key = chains.key(first);
         let table = &key[..key.iter().position(|byte| *byte == 0).map_or(0, |end| end + 1)];
-        let is_of_table = |key: &Key| key.as_bytes().starts_with(table);
-        if !is_of_table(chain_at(chains, first + STRETCH_KEYS_MIN - 1).0) {
+        let is_of_table = |place: usize| chains.key(place).starts_with(table);
+        if !is_of_table(first + STRETCH_KEYS_MIN - 1) {
             self.singles.add(chains, first);
             return first + 1;
         }
-        let end = first + chains[first..].partition_point(|key, _| is_of_table(key));
+        let end = first + count_while(chains.len() - first, |nth| is_of_table(first + nth));
         if !self.stretches.adopt(chains, first..end) {
             (first..end).for_each(|place| self.singles.add(chains, place));
         }
         end
     }
 
-    /// The chains from `start` up to `end`, which must not lie below it. `chains` are all chains of
-    /// the layer.
+    /// The places of the keys from `start` up to `end`, which must not lie below it. `chains` are
+    /// all chains of the layer.
     pub(super) fn between<'a>(&'a self, chains: &'a Chains, start: &Key, end: Option<&Key>) -> Ordered<'a> {
-        let singles: Ordered<'a> = match &self.singles {
-            Singles::Made(made) => {
-                let all = made.get_or_init(|| sorted(chains, &self.stretches.other_places(chains)));
-                let places = places_between(chains, all, start, end);
-                Box::new(places.iter().map(|place| chain_at(chains, *place)))
-            }
-            Singles::Kept { places, is_asked } => {
-                is_asked.store(true, Ordering::Relaxed);
-                let places = places.range((Bound::Included(start), end.map_or(Bound::Unbounded, Bound::Excluded)));
-                Box::new(places.map(|(key, place)| (key, &chains[*place])))
-            }
-        };
+        let singles = self.singles_between(chains, start, end);
         if self.stretches.keys() == 0 {
             return singles;
         }
         Box::new(Merged {
+            chains,
             singles: Ends::of(singles),
             stretches: Ends::of(self.stretches.between(chains, start, end)),
         })
     }
 
-    /// How many keys are in an order that is maintained.
+    /// The same for all keys at once, which compares none in a cluster that no single key lies in.
+    pub(super) fn all(&self, chains: &Chains) -> Vec<usize> {
+        let is_below = |one: usize, other: usize| compare_keys(chains.key(one), chains.key(other)).is_lt();
+        let mut singles = self.singles_between(chains, &Key::default(), None).peekable();
+        let mut all = Vec::with_capacity(chains.len());
+        for mut rest in self.stretches.all(chains) {
+            let last = *rest.last().expect("a cluster has keys");
+            while let Some(single) = singles.next_if(|single| is_below(*single, last)) {
+                let below = rest.iter().take_while(|place| is_below(**place, single)).count();
+                all.extend_from_slice(&rest[..below]);
+                all.push(single);
+                rest = &rest[below..];
+            }
+            all.extend_from_slice(rest);
+        }
+        all.extend(singles);
+        all
+    }
+
+    fn singles_between<'a>(&'a self, chains: &'a Chains, start: &Key, end: Option<&Key>) -> Ordered<'a> {
+        match &self.singles {
+            Singles::Made(made) => {
+                let all = made.get_or_init(|| sorted(chains, &self.stretches.other_places(chains), 0));
+                Box::new(places_between(chains, all, start, end).iter().copied())
+            }
+            Singles::Kept { places, is_asked, .. } => {
+                is_asked.store(true, Ordering::Relaxed);
+                let places = places.range((Bound::Included(start), end.map_or(Bound::Unbounded, Bound::Excluded)));
+                Box::new(places.map(|(_, place)| *place))
+            }
+        }
+    }
+
+    /// About how much memory an order takes that is maintained.
     #[inline]
-    pub(super) fn kept_keys(&self) -> usize {
+    pub(super) fn kept_bytes(&self) -> u64 {
         match &self.singles {
             Singles::Made(_) => 0,
-            Singles::Kept { places, .. } => places.len(),
+            Singles::Kept { bytes, .. } => *bytes,
         }
     }
 
@@ -132,75 +163,95 @@ impl Order {
 
 impl Singles {
     fn add(&mut self, chains: &Chains, place: usize) {
-        let named = |place: usize| (chain_at(chains, place).0.clone(), place);
+        let bytes_of = |key: &Key| KEPT_KEY_BYTES + apart(key.len());
         match self {
             Self::Made(made) => {
                 if let Some(before) = made.take() {
+                    let all = before.into_iter().chain([place]);
+                    let places = BTreeMap::from_iter(all.map(|place| (Key::new(chains.key(place)), place)));
                     *self = Self::Kept {
-                        places: before.into_iter().chain([place]).map(named).collect(),
+                        bytes: places.keys().map(bytes_of).sum(),
+                        places,
                         is_asked: AtomicBool::new(true),
                     };
                 }
             }
-            Self::Kept { places, .. } => {
-                let (key, place) = named(place);
+            Self::Kept { places, bytes, .. } => {
+                let key = Key::new(chains.key(place));
+                *bytes += bytes_of(&key);
                 places.insert(key, place);
             }
         }
     }
 }
 
-/// Two ascending sequences of chains without a common key, as one.
+/// How many bytes a key of this length takes beyond the estimate for a short one.
+#[inline]
+pub(super) fn apart(bytes: usize) -> u64 {
+    if bytes > Value::SHORT_BYTES { bytes as u64 } else { 0 }
+}
+
+/// Two sequences of places whose keys ascend, as one.
 struct Merged<'a, I> {
-    singles: Ends<'a, Ordered<'a>>,
-    stretches: Ends<'a, I>,
+    chains: &'a Chains,
+    singles: Ends<Ordered<'a>>,
+    stretches: Ends<I>,
 }
 
-/// Chains of which the first and the last can be looked at before they are taken.
-struct Ends<'a, I> {
-    first: Option<Chain<'a>>,
+/// Places of which the first and the last can be looked at before they are taken.
+struct Ends<I> {
+    first: Option<usize>,
     middle: I,
-    last: Option<Chain<'a>>,
+    last: Option<usize>,
 }
 
-impl<'a, I: DoubleEndedIterator<Item = Chain<'a>>> Ends<'a, I> {
+impl<I: DoubleEndedIterator<Item = usize>> Ends<I> {
     fn of(middle: I) -> Self {
         let (first, last) = (None, None);
         Self { first, middle, last }
     }
 
     #[inline]
-    fn first_key(&mut self) -> Option<&'a Key> {
+    fn peek_first(&mut self) -> Option<usize> {
         if self.first.is_none() {
             self.first = self.middle.next().or_else(|| self.last.take());
         }
-        Some(self.first?.0)
+        self.first
     }
 
     #[inline]
-    fn last_key(&mut self) -> Option<&'a Key> {
+    fn peek_last(&mut self) -> Option<usize> {
         if self.last.is_none() {
             self.last = self.middle.next_back().or_else(|| self.first.take());
         }
-        Some(self.last?.0)
+        self.last
     }
 }
 
-impl<'a, I: DoubleEndedIterator<Item = Chain<'a>>> Iterator for Merged<'a, I> {
-    type Item = Chain<'a>;
+impl<I> Merged<'_, I> {
+    #[inline]
+    fn is_below(&self, one: usize, other: usize) -> bool {
+        compare_keys(self.chains.key(one), self.chains.key(other)).is_lt()
+    }
+}
 
-    fn next(&mut self) -> Option<Chain<'a>> {
-        match (self.singles.first_key(), self.stretches.first_key()) {
-            (Some(single), other) if other.is_none_or(|other| single < other) => self.singles.first.take(),
+impl<I: DoubleEndedIterator<Item = usize>> Iterator for Merged<'_, I> {
+    type Item = usize;
+
+    fn next(&mut self) -> Option<usize> {
+        match (self.singles.peek_first(), self.stretches.peek_first()) {
+            (Some(single), other) if other.is_none_or(|other| self.is_below(single, other)) => {
+                self.singles.first.take()
+            }
             _ => self.stretches.first.take(),
         }
     }
 }
 
-impl<'a, I: DoubleEndedIterator<Item = Chain<'a>>> DoubleEndedIterator for Merged<'a, I> {
-    fn next_back(&mut self) -> Option<Chain<'a>> {
-        match (self.singles.last_key(), self.stretches.last_key()) {
-            (Some(single), other) if other.is_none_or(|other| single > other) => self.singles.last.take(),
+impl<I: DoubleEndedIterator<Item = usize>> DoubleEndedIterator for Merged<'_, I> {
+    fn next_back(&mut self) -> Option<usize> {
+        match (self.singles.peek_last(), self.stretches.peek_last()) {
+            (Some(single), other) if other.is_none_or(|other| self.is_below(other, single)) => self.singles.last.take(),
             _ => self.stretches.last.take(),
         }
     }
@@ -217,7 +268,9 @@ mod tests {
 
     fn add(chains: &mut Chains, order: &mut Order, keys: impl IntoIterator<Item = Key>) {
         let first = chains.len();
-        chains.extend(BTreeSet::from_iter(keys).into_iter().map(|key| (key, 0)));
+        for key in BTreeSet::from_iter(keys) {
+            chains.update(key.as_bytes(), |_| 0);
+        }
         order.add(chains, first);
     }
 
@@ -259,7 +312,7 @@ mod tests {
         ) {
             let (mut chains, mut order, mut tree) = (Chains::default(), Order::default(), BTreeSet::new());
             if begins_kept {
-                order.singles = Singles::Kept { places: BTreeMap::new(), is_asked: AtomicBool::new(false) };
+                order.singles = Singles::Kept { places: BTreeMap::new(), bytes: 0, is_asked: AtomicBool::new(false) };
             }
             for step in steps.into_iter().chain([Step::Ask(Key::default(), None)]) {
                 match step {
@@ -269,8 +322,8 @@ mod tests {
                     }
                     Step::Ask(start, end) => {
                         let end = end.as_ref().map(|end| end.max(&start));
-                        let expected = Vec::from_iter(tree.range(&start..).filter(|key| end.is_none_or(|end| *key < end)));
-                        let found = || order.between(&chains, &start, end).map(|(key, _)| key);
+                        let expected = Vec::from_iter(tree.range(&start..).filter(|key| end.is_none_or(|end| *key < end)).map(Key::as_bytes));
+                        let found = || order.between(&chains, &start, end).map(|place| chains.key(place));
                         prop_assert_eq!(&Vec::from_iter(found()), &expected);
                         prop_assert!(found().rev().eq(expected.iter().rev().copied()));
                         let mut from_both_ends = found();
@@ -280,6 +333,7 @@ mod tests {
                 }
             }
             prop_assert_eq!(order.unsorted_keys(&chains), 0);
+            prop_assert!(order.between(&chains, &Key::default(), None).eq(order.all(&chains)));
         }
     }
 
@@ -294,10 +348,10 @@ mod tests {
             let written = (0..100).flat_map(|nth| [row(0, batch * 100 + nth), row(1, nth * 5 + batch)]);
             add(&mut chains, &mut order, written);
         }
-        assert_eq!((order.kept_keys(), order.unsorted_keys(&chains)), (0, 500));
+        assert_eq!((order.kept_bytes(), order.unsorted_keys(&chains)), (0, 500));
         assert_eq!(order.between(&chains, &row(1, 10), Some(&row(1, 20))).count(), 10);
         add(&mut chains, &mut order, (499..600).map(|number| row(0, number)));
-        assert_eq!(order.kept_keys(), 0, "no scan has reached the rows");
+        assert_eq!(order.kept_bytes(), 0, "no scan has reached the rows");
     }
 
     #[test]

@@ -36,14 +36,17 @@ pub(super) fn directed<'a>(
     }
 }
 
-/// The newest version of `key` at or below `at` on disk, which may be a deletion.
+/// The newest version of `key` at or below `at` on disk, which may be a deletion. `hash` is
+/// that by which filters know the key.
+#[inline]
 pub(super) fn reached_on_disk(
     reader: &Reader,
-    key: &Key,
+    key: &[u8],
+    hash: u64,
     at: Timestamp,
 ) -> Result<Option<(Timestamp, Option<Value>)>, StoreError> {
     // The versions of a key in a newer run are newer.
-    Run::version(&reader.versions, (key.as_bytes(), at))
+    Run::version(&reader.versions, (key, at), hash)
 }
 
 #[inline]

@@ -105,6 +105,14 @@ impl RetainedLayers {
             .map(|retained| &retained.versions)
     }
 
+    /// Whether that is any.
+    #[inline]
+    pub(super) fn is_seen_at(&self, at: Timestamp) -> bool {
+        self.layers
+            .back()
+            .is_some_and(|newest| at < Timestamp::last_at(newest.upto))
+    }
+
     /// Takes a layer that was flushed. A large one is dropped later, and if it is hot the next
     /// layer reuses its buffers, because an allocator holds on to many freed buffers of slightly
     /// different sizes.

@@ -10,17 +10,9 @@ use std::ops::{Bound, Range};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use ahash::RandomState;
-use indexmap::IndexMap;
-
+use super::chains::Chains;
+use crate::runs::compare_keys;
 use plimsoll_core::key::{Key, ascending};
-
-/// The keys of a layer in the order in which they came. Each has the head of its chain of
-/// versions: the place of the newest one in the arena.
-pub(super) type Chains = IndexMap<Key, usize, RandomState>;
-
-/// A key with the head of its chain.
-pub(super) type Chain<'a> = (&'a Key, &'a usize);
 
 #[derive(Debug, Default)]
 pub(super) struct Stretches {
@@ -46,9 +38,11 @@ impl Stretches {
     /// ascend. Returns `false` if they overlap a cluster that was scanned, because further scans
     /// are likely, and each would have to merge it again.
     pub(super) fn adopt(&mut self, chains: &Chains, stretch: Range<usize>) -> bool {
-        let (mut first, last) = (chain_at(chains, stretch.start).0, chain_at(chains, stretch.end - 1).0);
+        let own_first = Key::new(chains.key(stretch.start));
+        let last = Key::new(chains.key(stretch.end - 1));
+        let mut first = &own_first;
         let mut overlapped = Vec::new();
-        for (start, cluster) in self.clusters_between(first, Bound::Included(last)) {
+        for (start, cluster) in self.clusters_between(first, Bound::Included(&last)) {
             if cluster.sorted.get().is_some() {
                 return false;
             }
@@ -57,7 +51,7 @@ impl Stretches {
         self.places.push(stretch.clone());
         self.keys += stretch.len();
         let mut joined = Cluster {
-            last: last.clone(),
+            last,
             keys: stretch.len(),
             stretches: vec![stretch],
             sorted: OnceLock::new(),
@@ -94,20 +88,25 @@ impl Stretches {
         others
     }
 
-    /// The chains from `start` up to `end`, which must not lie below it.
+    /// The places of the keys from `start` up to `end`, which must not lie below it.
     pub(super) fn between<'a>(
         &'a self,
         chains: &'a Chains,
         start: &Key,
         end: Option<&Key>,
-    ) -> impl DoubleEndedIterator<Item = Chain<'a>> + use<'a> {
+    ) -> impl DoubleEndedIterator<Item = usize> + use<'a> {
         let clusters = self.clusters_between(start, end.map_or(Bound::Unbounded, Bound::Excluded));
         let (start, end) = (start.clone(), end.cloned());
-        let places = clusters.flat_map(move |(_, cluster)| {
-            let sorted = cluster.sorted.get_or_init(|| self.merge(chains, cluster));
-            places_between(chains, sorted, &start, end.as_ref())
+        let places = clusters.flat_map(move |(first, cluster)| {
+            places_between(chains, self.sorted(chains, first, cluster), &start, end.as_ref())
         });
-        places.map(|place| chain_at(chains, *place))
+        places.copied()
+    }
+
+    /// The places of each cluster, all in the order of their keys.
+    pub(super) fn all<'a>(&'a self, chains: &'a Chains) -> impl Iterator<Item = &'a [usize]> {
+        let clusters = self.clusters.iter();
+        clusters.map(move |(first, cluster)| self.sorted(chains, first, cluster))
     }
 
     fn clusters_between(
@@ -121,16 +120,20 @@ impl Stretches {
         self.clusters.range((Bound::Included(first), end))
     }
 
-    fn merge(&self, chains: &Chains, cluster: &Cluster) -> Vec<usize> {
-        let mut places = Vec::with_capacity(cluster.keys);
-        for stretch in &cluster.stretches {
-            places.extend(stretch.clone());
-        }
-        if cluster.stretches.len() > 1 {
-            places = sorted(chains, &places);
-        }
-        self.unmerged_keys.fetch_sub(cluster.keys_to_merge(), Ordering::Relaxed);
-        places
+    fn sorted<'a>(&self, chains: &Chains, first: &Key, cluster: &'a Cluster) -> &'a [usize] {
+        cluster.sorted.get_or_init(|| {
+            let mut places = Vec::with_capacity(cluster.keys);
+            for stretch in &cluster.stretches {
+                places.extend(stretch.clone());
+            }
+            if cluster.stretches.len() > 1 {
+                let ends = first.as_bytes().iter().zip(cluster.last.as_bytes());
+                let common = ends.take_while(|(first, last)| first == last).count();
+                places = sorted(chains, &places, common);
+            }
+            self.unmerged_keys.fetch_sub(cluster.keys_to_merge(), Ordering::Relaxed);
+            places
+        })
     }
 }
 
@@ -151,14 +154,9 @@ impl Cluster {
     }
 }
 
-#[inline]
-pub(super) fn chain_at(chains: &Chains, place: usize) -> Chain<'_> {
-    chains.get_index(place).expect("it is the place of a chain")
-}
-
-/// These places in the order of their keys.
-pub(super) fn sorted(chains: &Chains, places: &[usize]) -> Vec<usize> {
-    let keys = Vec::from_iter(places.iter().map(|place| chain_at(chains, *place).0.as_bytes()));
+/// These places in the order of their keys, whose first `common` bytes are the same.
+pub(super) fn sorted(chains: &Chains, places: &[usize], common: usize) -> Vec<usize> {
+    let keys = Vec::from_iter(places.iter().map(|place| &chains.key(*place)[common..]));
     let mut sorted = Vec::with_capacity(places.len());
     sorted.extend(ascending(&keys).map(|position| places[position]));
     sorted
@@ -166,6 +164,7 @@ pub(super) fn sorted(chains: &Chains, places: &[usize]) -> Vec<usize> {
 
 /// Those of the `sorted` places whose keys lie from `start` up to `end`.
 pub(super) fn places_between<'a>(chains: &Chains, sorted: &'a [usize], start: &Key, end: Option<&Key>) -> &'a [usize] {
-    let count_below = |key: &Key| sorted.partition_point(|place| chain_at(chains, *place).0 < key);
+    let count_below =
+        |key: &Key| sorted.partition_point(|place| compare_keys(chains.key(*place), key.as_bytes()).is_lt());
     &sorted[count_below(start)..end.map_or(sorted.len(), count_below)]
 }

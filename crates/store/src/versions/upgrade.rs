@@ -6,7 +6,7 @@ use redb::{ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefiniti
 
 use super::super::StoreError;
 use super::super::disk::Disk;
-use super::super::runs::{BlockCache, FileWriter, RowName, RunFile, order_of_names, split_timestamp};
+use super::super::runs::{BlockCache, FileWriter, RunFile, order_of_names, split_timestamp};
 use super::manifest::{Contents, Manifest};
 use super::state::outcome_key;
 use plimsoll_core::id::TransactionId;
@@ -81,14 +81,13 @@ pub(super) fn from_tables(
             [1, value @ ..] => Some(value),
             _ => return Err(place.damaged(&"any", "a row holds neither a value nor a deletion")),
         };
-        versions.add(name.value(), value)?;
+        versions.add_named(name.value(), value)?;
     }
 
     let place = manifest.place("outcomes", "read");
     let table = transaction.open_table(OUTCOMES).map_err(|error| place.table(error))?;
     let rows = table.len().map_err(|error| place.storage(&"any", error))?;
     let mut outcomes = FileWriter::create(disk, name, 1, rows)?;
-    let mut row_name = RowName::default();
     for row in table.iter().map_err(|error| place.storage(&"any", error))? {
         let (id, content) = row.map_err(|error| place.storage(&"any", error))?;
         let id = TransactionId::from_u128(u128::from_be_bytes(*id.value()));
@@ -96,7 +95,7 @@ pub(super) fn from_tables(
             .ok_or_else(|| place.damaged(&id, "the row is too short for a timestamp"))?;
         // Format 1 did not say what was submitted under an id.
         let value = [&Content::UNKNOWN.bits().to_be_bytes(), value].concat();
-        outcomes.add(row_name.of(&outcome_key(id), effective), Some(&value))?;
+        outcomes.add(&outcome_key(id), effective, Some(&value))?;
     }
 
     let entry = |file: Option<RunFile>| file.map(|file| (*file.entry()).into()).into_iter().collect();

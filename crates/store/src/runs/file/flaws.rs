@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::super::block::{Block, BlockBuilder};
 use super::super::compression::compress;
 use super::super::filter::Filter;
-use super::super::name::{cut, row_name, timestamp_of};
+use super::super::name::{cut, timestamp_of};
 use super::super::section::Section;
 use super::{FileIndex, RunFile, file_name};
 use crate::StoreError;
@@ -81,7 +81,7 @@ impl Hole {
     pub(crate) fn patch_of(&self, rows: &BTreeMap<(Key, Timestamp), Option<Value>>) -> Patch {
         let (mut builder, mut bytes) = (BlockBuilder::default(), Vec::new());
         for ((key, at), value) in rows {
-            builder.add(&row_name(key.as_bytes(), *at), value.as_ref().map(Value::as_bytes));
+            builder.add(key.as_bytes(), *at, value.as_ref().map(Value::as_bytes));
         }
         builder.finish(&mut bytes);
         let (block, plain_sum) = (

@@ -40,17 +40,16 @@ pub(crate) use value::lent::{Lent, Reusable, Spares};
 pub(crate) use value::named::{Survey, Unknown};
 pub(crate) use value::new_row::{NewRow, check_size};
 pub use value::raw::encode_raw;
-pub(crate) use value::row::{ExactAnnex, decode_row, draft_row, empty_row, encode_like, encode_row};
+pub(crate) use value::row::{ExactAnnex, append_empty_row, decode_row, draft_row, empty_row, encode_like, encode_row};
 pub(crate) use value::sample::Numbers;
 pub(crate) use value::sample::Outline;
 pub use value::sample::outline_of;
-pub(crate) use value::scalar::{Fields, Scalar};
+pub(crate) use value::scalar::{FieldPath, Fields, Scalar};
 pub use value::shortcuts::{takes_shortcuts, without_shortcuts};
 pub use value::{call, decode_strictly, decode_value, encode_trusted, encode_value, encode_value_within};
 
 pub use crate::encoding::{Decode, Encode};
 
-use bincode::enc::Encoder;
 use bincode::enc::write::{SizeWriter, Writer};
 
 use crate::key::{Value, WriteSet};
@@ -125,21 +124,26 @@ pub fn encode_plain<T: Encode + ?Sized>(value: &T, out: &mut Vec<u8>) {
 
 /// Appends the [plain encoding](encode_plain) of each write, without their number.
 pub fn encode_writes(writes: &WriteSet, out: &mut Vec<u8>) {
-    struct Writes<'a>(&'a WriteSet);
+    /// The longest length that is encoded as one byte.
+    const SMALL: usize = 250;
 
-    impl Encode for Writes<'_> {
-        #[inline]
-        fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), bincode::error::EncodeError> {
-            for (key, value) in self.0.iter() {
-                key.encode(encoder)?;
-                encoder.writer().write(&[u8::from(value.is_some())])?;
-                value.iter().try_for_each(|value| value.encode(encoder))?;
+    for (key, value) in writes.iter() {
+        let (key_bytes, value_bytes) = (key.as_bytes(), value.as_ref().map(Value::as_bytes));
+        if key_bytes.len() > SMALL {
+            encode_plain(key, out);
+        } else {
+            out.push(key_bytes.len() as u8);
+            out.extend_from_slice(key_bytes);
+        }
+        match value_bytes {
+            None => out.push(0),
+            Some(bytes) if bytes.len() > SMALL => encode_plain(value, out),
+            Some(bytes) => {
+                out.extend_from_slice(&[1, bytes.len() as u8]);
+                out.extend_from_slice(bytes);
             }
-            Ok(())
         }
     }
-
-    encode_plain(&Writes(writes), out);
 }
 
 /// The [plain encoding](encode_plain) of one of Plimsoll's own types, as a value.

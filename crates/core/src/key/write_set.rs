@@ -1,6 +1,7 @@
 //! The writes of one transaction, in the order in which the journal, the digest and the store take
 //! them.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::{fmt, iter, mem, slice, vec};
 
@@ -26,6 +27,12 @@ impl WriteSet {
     #[inline]
     pub const fn new() -> Self {
         Self(Vec::new())
+    }
+
+    /// Takes writes whose keys are known to ascend strictly.
+    pub(crate) fn of_ascending(writes: Vec<Write>) -> Self {
+        debug_assert!(writes.is_sorted_by(|(one, _), (next, _)| one < next));
+        Self(writes)
     }
 
     #[inline]
@@ -82,18 +89,30 @@ impl WriteSet {
     /// The position of `key`, or else the one at which it belongs. Keys mostly come in order.
     #[inline]
     pub(crate) fn position_of(&self, key: &Key) -> Result<usize, usize> {
-        let Some(((last, _), others)) = self.0.split_last() else {
-            return Err(0);
+        self.position_near(self.len().saturating_sub(1), key)
+    }
+
+    /// The same for a key that is likely to be the one at `near`, or to follow that directly.
+    #[inline]
+    pub(crate) fn position_near(&self, near: usize, key: &Key) -> Result<usize, usize> {
+        let Some((before, [(known, _), behind @ ..])) = self.0.split_at_checked(near) else {
+            return if self.is_empty() { Err(0) } else { search(&self.0, key) };
         };
-        match last.cmp(key) {
-            std::cmp::Ordering::Less => Err(self.len()),
-            std::cmp::Ordering::Equal => Ok(others.len()),
-            std::cmp::Ordering::Greater => search(others, key),
+        match known.cmp(key) {
+            Ordering::Less if behind.is_empty() => Err(self.len()),
+            Ordering::Less => search_from(&self.0, near + 1, key),
+            Ordering::Equal => Ok(near),
+            Ordering::Greater => search(before, key),
         }
     }
 
-    /// Inserts a write, given what [`position_of`](Self::position_of) has returned for its key.
     #[inline]
+    pub(crate) fn value_at(&self, position: usize) -> &Option<Value> {
+        &self.0[position].1
+    }
+
+    /// Inserts a write, given what [`position_of`](Self::position_of) has returned for its key.
+    #[inline(always)]
     pub(crate) fn insert_at(
         &mut self,
         position: Result<usize, usize>,
@@ -118,6 +137,20 @@ fn parts_of((key, value): &Write) -> (&Key, &Option<Value>) {
 #[inline(never)]
 fn search(writes: &[Write], key: &Key) -> Result<usize, usize> {
     writes.binary_search_by(|(other, _)| other.cmp(key))
+}
+
+/// Searches for a key that lies behind all writes before `first`.
+#[inline(never)]
+fn search_from(writes: &[Write], first: usize, key: &Key) -> Result<usize, usize> {
+    let later = first + 1;
+    match writes[first].0.cmp(key) {
+        Ordering::Greater => Err(first),
+        Ordering::Equal => Ok(first),
+        Ordering::Less => match search(&writes[later..], key) {
+            Ok(position) => Ok(later + position),
+            Err(position) => Err(later + position),
+        },
+    }
 }
 
 /// Of several writes of one key, the last one counts.
@@ -219,6 +252,22 @@ mod tests {
         vec((key(), value), 0..30)
     }
 
+    #[test]
+    fn writes_of_any_lengths_have_the_plain_encoding() {
+        for key_bytes in [0, 250, 251, 4_096] {
+            for value_bytes in [None, Some(0), Some(250), Some(251), Some(70_000)] {
+                let write = (
+                    Key::new(vec![1; key_bytes]),
+                    value_bytes.map(|bytes| Value::new(vec![2; bytes])),
+                );
+                let (mut found, mut expected) = (Vec::new(), Vec::new());
+                crate::codec::encode_plain(&write, &mut expected);
+                crate::codec::encode_writes(&[write].into(), &mut found);
+                assert_eq!(found, expected);
+            }
+        }
+    }
+
     proptest! {
         #[test]
         fn it_behaves_and_is_encoded_like_a_tree(first in writes(), more in writes(), start in key(), end in key()) {
@@ -229,6 +278,9 @@ mod tests {
             prop_assert_eq!(set.insert(end.clone(), None), tree.insert(end.clone(), None));
             prop_assert!(set.iter().eq(&tree));
             prop_assert!(tree.iter().all(|(key, value)| set.get(key) == Some(value)));
+            for (near, key) in (0..set.len() + 2).flat_map(|near| [(near, &start), (near, &end)]) {
+                prop_assert_eq!(set.position_near(near, key), search(&set.0, key));
+            }
             let range = KeyRange::new(start, end);
             prop_assert!(set.within(&range).eq(tree.iter().filter(|(key, _)| range.contains(key))));
 

@@ -1,10 +1,11 @@
 //! The result of one record, between its evaluation and the step that applies it.
 
 use super::feeds::Written;
-use plimsoll_core::codec::encoded_len;
+use plimsoll_core::codec::{encoded_len, expiry_of};
 use plimsoll_core::id::TransactionId;
 use plimsoll_core::key::{Key, Value, WriteSet};
-use plimsoll_core::thunk::Effects;
+use plimsoll_core::thunk::job::OWN_PREFIX;
+use plimsoll_core::thunk::{Effects, restore};
 use plimsoll_core::time::Timestamp;
 use plimsoll_core::transaction::{Abort, Content, Outcome, Settlement, Transaction};
 
@@ -13,6 +14,8 @@ use plimsoll_core::transaction::{Abort, Content, Outcome, Settlement, Transactio
 pub struct Computed {
     pub(super) settlement: Settlement,
     pub(super) writes: WriteSet,
+    /// So many of the first writes are known to be [ordinary](is_ordinary).
+    pub(super) ordinary_writes: usize,
     /// The content that is kept with the outcome, if this is the first outcome of its id.
     pub(super) first_of: Option<Content>,
     /// The id that must not take effect any more.
@@ -21,6 +24,14 @@ pub struct Computed {
     pub(super) cost: u64,
     /// Whether the record maintains tables.
     pub(super) is_maintenance: bool,
+}
+
+/// Whether the executor only has to store a write: it is no order, and bears on neither the
+/// schedule, nor the fence of a restore, nor the queue of expiries.
+#[inline(always)]
+fn is_ordinary(key: &Key, value: &Option<Value>) -> bool {
+    let is_own = key.is_system() || key.as_bytes().starts_with(OWN_PREFIX.as_bytes());
+    !is_own && !restore::may_move_fence(key) && value.as_ref().is_none_or(|value| expiry_of(value).is_none())
 }
 
 impl Computed {
@@ -50,9 +61,7 @@ impl Computed {
 
     /// The number of bytes in the writes and the outcome.
     pub(crate) fn bytes(&self) -> usize {
-        let bytes = |(key, value): (&Key, &Option<Value>)| {
-            key.as_bytes().len() + value.as_ref().map_or(0, |value| value.as_bytes().len())
-        };
+        let bytes = |(key, value): (&Key, &Option<Value>)| key.len() + value.as_ref().map_or(0, Value::len);
         let outcome = match &self.settlement.outcome {
             Outcome::Committed(output) => output.as_bytes().len(),
             Outcome::Aborted(abort) => encoded_len(abort),
@@ -70,6 +79,7 @@ impl Computed {
                 outcome,
             },
             writes: WriteSet::new(),
+            ordinary_writes: 0,
             first_of: None,
             cancels: None,
             cost: 0,
@@ -85,6 +95,7 @@ impl Computed {
     /// The same result with further writes.
     pub(super) fn writing(mut self, writes: impl IntoIterator<Item = (Key, Option<Value>)>) -> Self {
         self.writes.extend(writes);
+        self.ordinary_writes = 0;
         self
     }
 
@@ -96,6 +107,7 @@ impl Computed {
     /// Drops the writes of keys that belong to other groups.
     pub(super) fn retain_writes(&mut self, is_owned: impl Fn(&Key) -> bool) {
         self.writes.retain(is_owned);
+        self.ordinary_writes = 0;
     }
 
     /// The result of a resolve with this outcome, which may cancel an id.
@@ -118,7 +130,9 @@ impl Computed {
 
     pub(crate) fn of_effects(at: Timestamp, transaction: &Transaction, effects: Effects) -> Self {
         let takes_id = !effects.outcome.is_void();
+        let first_other = effects.writes.iter().position(|(key, value)| !is_ordinary(key, value));
         Self {
+            ordinary_writes: first_other.unwrap_or(effects.writes.len()),
             writes: effects.writes,
             first_of: takes_id.then(|| transaction.content()),
             cost: effects.cost,

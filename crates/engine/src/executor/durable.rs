@@ -58,7 +58,7 @@ impl SerialExecutor<DiskVersions> {
                 .for_each(scan);
         }
         let mut may_move_fence = false;
-        for (key, value) in computed.writes().iter() {
+        for (key, value) in computed.writes().iter().skip(computed.ordinary_writes) {
             may_move_fence |= restore::may_move_fence(key);
             let Some(value) = value else { continue };
             match key.is_system().then(|| Order::of(key, value)).flatten() {

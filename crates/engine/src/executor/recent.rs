@@ -41,13 +41,21 @@ impl Recent {
         self.backlogs.clear();
     }
 
+    /// Whether a watch may ask for the next changes.
+    #[inline]
+    pub(super) fn is_noting(&self) -> bool {
+        self.ring.is_some()
+    }
+
     /// Notes that a transaction writes a key.
     #[inline]
     pub(super) fn note(&mut self, timestamp: Timestamp, key: &Key, value: Option<&Value>) {
         let Some(ring) = self.ring.as_mut().filter(|_| !key.is_system()) else {
             return;
         };
-        let (key, value) = (key.clone(), value.cloned());
+        let (mut key, mut value) = (key.clone(), value.cloned());
+        key.detach();
+        value.iter_mut().for_each(Value::detach);
         ring.push(KeyChange { timestamp, key, value }, self.bytes_max);
         if ring.has_turned_unasked() {
             self.clear();

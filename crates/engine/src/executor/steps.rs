@@ -211,6 +211,7 @@ impl<V: Versions> SerialExecutor<V> {
         let Computed {
             settlement,
             writes,
+            ordinary_writes,
             first_of,
             cancels,
             cost,
@@ -247,11 +248,16 @@ impl<V: Versions> SerialExecutor<V> {
                 value.iter().for_each(|value| self.obey(at, key, value));
             }
         }
+        let recent = self.recent_mut();
+        if recent.is_noting() {
+            for (key, value) in writes.iter() {
+                recent.note(at, key, value.as_ref());
+            }
+        }
         let (mut changes_schedule, mut may_move_fence) = (false, false);
-        for (key, value) in writes.iter() {
+        for (key, value) in writes.iter().skip(ordinary_writes) {
             changes_schedule |= key.as_bytes().starts_with(OWN_PREFIX.as_bytes()) && history::row_in(key).is_none();
             may_move_fence |= restore::may_move_fence(key);
-            self.recent_mut().note(at, key, value.as_ref());
             if let Some(place) = value.as_ref().and_then(|value| expiry::place_of(key, value, at.hlc)) {
                 self.enqueue(key, place, at);
             }

@@ -34,9 +34,9 @@ pub fn is_fenced(get: impl Fn(&Key) -> Option<Value>) -> bool {
 }
 
 /// Whether a write of this key may change that.
-#[inline]
+#[inline(always)]
 pub fn may_move_fence(key: &Key) -> bool {
-    key.as_bytes().ends_with(RESTORING.as_bytes()) || Order::is_under(key)
+    key.as_bytes().ends_with(RESTORING.as_bytes()) || key.is_system() && Order::is_under(key)
 }
 
 /// Whether any of these keys and ranges is behind the fence.

@@ -105,7 +105,7 @@ impl Target {
 fn entries_of(batch: &SortedBatch) -> Vec<(Key, Option<Value>)> {
     let mut entries = Vec::new();
     let read = batch.for_each(|key, value| {
-        entries.push((key.clone(), value));
+        entries.push((Key::new(key), value.map(Value::new)));
         Ok(())
     });
     read.expect("the keys of a base and of collected changes ascend");

@@ -32,7 +32,13 @@ pub(crate) fn copied_tables() -> impl Iterator<Item = KeyRange> {
 /// Whether only Plimsoll's own thunks may write this key, which everybody may read.
 #[inline]
 pub fn is_protected(key: &Key) -> bool {
-    key.as_bytes().starts_with(OWN_PREFIX.as_bytes()) || key.as_bytes() == RESTORING.as_bytes()
+    are_protected(key.as_bytes())
+}
+
+/// The same for the bytes of a key.
+#[inline(always)]
+pub(super) fn are_protected(key: &[u8]) -> bool {
+    key.starts_with(OWN_PREFIX.as_bytes()) || key == RESTORING.as_bytes()
 }
 
 /// All those keys, ascending.

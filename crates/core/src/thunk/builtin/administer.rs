@@ -10,7 +10,7 @@ use crate::record::Rules;
 use crate::table::{catalog, name_in, removal};
 use crate::thunk::action_queue::ActionId;
 use crate::thunk::job::{self, JobId};
-use crate::thunk::protected::is_protected;
+use crate::thunk::protected::{are_protected, is_protected};
 use crate::thunk::{Evaluation, Level, Thunk};
 use crate::transaction::{Abort, ThunkId};
 
@@ -89,12 +89,13 @@ impl Thunk for Administer {
                 load(evaluation, key, value.clone()).map(|()| true)
             }),
             Self::LoadSorted(batch) => batch.for_each(|key, value| {
-                if is_protected(key) {
+                let key = Key::new(key);
+                if is_protected(&key) {
                     // Admission does not look into the batch, for the marker or for a history.
                     let why = format!("a sorted batch has the key {key}, which belongs to Plimsoll");
                     return Err(Abort::Refused(why));
                 }
-                evaluation.write_own(key, value)
+                evaluation.write_own(&key, value.map(Value::new))
             }),
             // The backup has the entries of its rows.
             Self::Restore(_, entries) => evaluation.without_history(|evaluation| {
@@ -102,9 +103,7 @@ impl Thunk for Administer {
                     load(evaluation, key, value.clone()).map(|()| true)
                 })
             }),
-            Self::RestoreSorted(_, batch) => {
-                evaluation.without_history(|evaluation| batch.for_each(|key, value| load(evaluation, key, value)))
-            }
+            Self::RestoreSorted(_, batch) => evaluation.without_history(|evaluation| load_sorted(evaluation, batch)),
             Self::LoadHistory(entries) => count(entries, |(key, value)| {
                 evaluation.import_with_history(key, value).map(|()| true)
             }),
@@ -124,6 +123,20 @@ impl Thunk for Administer {
 
 fn count<T>(all: &[T], mut change: impl FnMut(&T) -> Result<bool, Abort>) -> Result<u64, Abort> {
     all.iter().map(|one| change(one).map(u64::from)).sum()
+}
+
+/// Like [`load`] for each entry.
+fn load_sorted(evaluation: &mut Evaluation<'_>, batch: &SortedBatch) -> Result<u64, Abort> {
+    let mut gathered = evaluation.gathering();
+    let count = batch.for_each(|key, value| {
+        if are_protected(key) {
+            // Loading a job reads no keys but protected ones, and those are not gathered.
+            return load(evaluation, &Key::new(key), value.map(Value::new));
+        }
+        evaluation.with_privilege(true, |evaluation| evaluation.gather(&mut gathered, key, value))
+    })?;
+    evaluation.write_gathered(&mut gathered)?;
+    Ok(count)
 }
 
 fn load(evaluation: &mut Evaluation<'_>, key: &Key, value: Option<Value>) -> Result<(), Abort> {

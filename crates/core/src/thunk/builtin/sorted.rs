@@ -84,20 +84,33 @@ impl BatchWriter {
     }
 }
 
+#[inline]
 fn common_prefix(one: &[u8], other: &[u8]) -> usize {
-    let words = one.as_chunks::<8>().0.iter().zip(other.as_chunks::<8>().0);
-    let whole = 8 * words.take_while(|(one, other)| one == other).count();
-    let rest = one[whole..].iter().zip(&other[whole..]);
-    whole + rest.take_while(|(one, other)| one == other).count()
+    let mut common = 0;
+    for (one, other) in one.as_chunks::<8>().0.iter().zip(other.as_chunks::<8>().0) {
+        let differences = u64::from_le_bytes(*one) ^ u64::from_le_bytes(*other);
+        if differences != 0 {
+            return common + differences.trailing_zeros() as usize / 8;
+        }
+        common += 8;
+    }
+    let rest = one[common..].iter().zip(&other[common..]);
+    common + rest.take_while(|(one, other)| one == other).count()
 }
 
-fn common_suffix(one: &[u8], other: &[u8]) -> usize {
-    let words = one.as_rchunks::<8>().1.iter().rev();
-    let words = words.zip(other.as_rchunks::<8>().1.iter().rev());
-    let whole = 8 * words.take_while(|(one, other)| one == other).count();
-    let rest = one[..one.len() - whole].iter().rev();
-    let rest = rest.zip(other[..other.len() - whole].iter().rev());
-    whole + rest.take_while(|(one, other)| one == other).count()
+#[inline]
+fn common_suffix(mut one: &[u8], mut other: &[u8]) -> usize {
+    let length = one.len();
+    while let (Some((rest, word)), Some((other_rest, other_word))) = (one.split_last_chunk(), other.split_last_chunk())
+    {
+        let differences = u64::from_le_bytes(*word) ^ u64::from_le_bytes(*other_word);
+        if differences != 0 {
+            return length - one.len() + differences.leading_zeros() as usize / 8;
+        }
+        (one, other) = (rest, other_rest);
+    }
+    let rest = one.iter().rev().zip(other.iter().rev());
+    length - one.len() + rest.take_while(|(one, other)| one == other).count()
 }
 
 impl SortedBatch {
@@ -119,17 +132,14 @@ impl SortedBatch {
     ///
     /// The buffer is malformed from some entry on, or a visit fails.
     #[inline]
-    pub fn for_each(&self, mut visit: impl FnMut(&Key, Option<Value>) -> Result<(), Abort>) -> Result<u64, Abort> {
+    pub fn for_each(&self, mut visit: impl FnMut(&[u8], Option<&[u8]>) -> Result<(), Abort>) -> Result<u64, Abort> {
         let mut reader = Reader {
             rest: self.0.as_bytes(),
-            key: Key::default(),
-            last_value: Value::default(),
-            count: 0,
-            bytes: 0,
+            ..Reader::default()
         };
         while !reader.rest.is_empty() {
-            let value = reader.advance().map_err(|why| malformed(reader.count, why))?;
-            visit(&reader.key, value)?;
+            let has_value = reader.advance().map_err(|why| malformed(reader.count, why))?;
+            visit(&reader.key, has_value.then_some(&reader.last_value[..]))?;
         }
         Ok(reader.count)
     }
@@ -140,10 +150,13 @@ fn malformed(index: u64, why: &str) -> Abort {
     Abort::Malformed(format!("entry {index} of a sorted batch {why}"))
 }
 
+#[derive(Default)]
 struct Reader<'a> {
     rest: &'a [u8],
-    key: Key,
-    last_value: Value,
+    key: Vec<u8>,
+    last_value: Vec<u8>,
+    /// Memory for the next value.
+    spare: Vec<u8>,
     count: u64,
     /// The bytes of the keys and values so far. A few bytes can repeat a large value, and a visit
     /// that passes over an entry is charged nothing for it.
@@ -154,38 +167,47 @@ const IS_CUT: &str = "is cut short";
 const SHARES_TOO_MUCH: &str = "repeats more bytes than the entry before has";
 
 impl<'a> Reader<'a> {
-    /// Goes to the next key, and returns its value.
-    #[inline]
-    fn advance(&mut self) -> Result<Option<Value>, &'static str> {
+    /// Goes to the next key, and returns whether it has a value.
+    #[inline(always)]
+    fn advance(&mut self) -> Result<bool, &'static str> {
         let shared = self.number()?;
         let length = self.number()?;
         let rest = self.take(length)?;
-        let (prefix, rest_before) = self.key.as_bytes().split_at_checked(shared).ok_or(SHARES_TOO_MUCH)?;
-        if self.count > 0 && rest <= rest_before {
+        let rest_before = self.key.get(shared..).ok_or(SHARES_TOO_MUCH)?;
+        // The first byte decides, unless the writer has shared less than it could.
+        if rest.first() <= rest_before.first() && self.count > 0 && rest <= rest_before {
             return Err("has a key that is not above the one before");
         }
-        self.key = Key::joined([prefix, rest]);
+        self.key.truncate(shared);
+        self.key.extend_from_slice(rest);
+        self.bytes += self.key.len() as u64;
 
-        let value = match self.number()?.checked_sub(1) {
-            Some(length) => Some(self.value(length)?),
-            None => None,
-        };
-        self.bytes += (self.key.len() + value.as_ref().map_or(0, Value::len)) as u64;
+        let beginning_bytes = self.number()?.checked_sub(1);
+        if let Some(length) = beginning_bytes {
+            self.read_value(length)?;
+            self.bytes += self.last_value.len() as u64;
+        }
         if self.bytes > EVALUATION_COST_MAX {
             return Err("exceeds the bytes that a transaction may touch");
         }
         self.count += 1;
-        Ok(value)
+        Ok(beginning_bytes.is_some())
     }
 
-    #[inline]
-    fn value(&mut self, length: usize) -> Result<Value, &'static str> {
+    #[inline(always)]
+    fn read_value(&mut self, length: usize) -> Result<(), &'static str> {
         let beginning = self.take(length)?;
         let shared = self.number()?;
-        let last = self.last_value.as_bytes();
-        let start = last.len().checked_sub(shared).ok_or(SHARES_TOO_MUCH)?;
-        self.last_value = Value::joined([beginning, &last[start..]]);
-        Ok(self.last_value.clone())
+        let start = self.last_value.len().checked_sub(shared).ok_or(SHARES_TOO_MUCH)?;
+        if start == length {
+            self.last_value[..start].copy_from_slice(beginning);
+            return Ok(());
+        }
+        self.spare.clear();
+        self.spare.extend_from_slice(beginning);
+        self.spare.extend_from_slice(&self.last_value[start..]);
+        std::mem::swap(&mut self.last_value, &mut self.spare);
+        Ok(())
     }
 
     #[inline]
@@ -219,7 +241,7 @@ mod tests {
     fn entries_of(batch: &SortedBatch) -> Result<Vec<(Key, Option<Value>)>, Abort> {
         let mut entries = Vec::new();
         let count = batch.for_each(|key, value| {
-            entries.push((key.clone(), value));
+            entries.push((Key::new(key), value.map(Value::new)));
             Ok(())
         })?;
         assert_eq!(count, entries.len() as u64);

@@ -77,7 +77,7 @@ fn assert_quick(scenario: &Scenario, seeds: u64) {
 fn a_node_in_a_crash_loop_does_not_readmit_one_with_slow_links() {
     let faults = format!("{}\n{}", links_of(&[1], "delay_ms = 900"), crash_loop(0.6));
     let scenario = scenario("", &[1, 4], &faults);
-    assert_quick(&scenario, 1);
+    assert_quick(&scenario, 2);
     assert_eq!(epoch_changes(&scenario), 2, "each is removed once");
 }
 

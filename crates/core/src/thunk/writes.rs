@@ -3,7 +3,9 @@
 //! What a scan costs decides whether a transaction is too costly, so each way of scanning here is
 //! part of the record format: see [`Rules`].
 
+mod by_table;
 mod entries;
+mod sorted;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -32,8 +34,17 @@ impl Writes {
         self.entries.get(key)
     }
 
+    /// Notes a write that will not be undone.
+    #[inline(always)]
+    pub(super) fn put(&mut self, key: Key, value: Option<Value>) {
+        if self.gaps.is_empty() {
+            self.entries.put(key, value);
+        } else {
+            self.insert(key, value);
+        }
+    }
+
     /// Notes a write, and returns the one that it replaces.
-    #[inline]
     pub(super) fn insert(&mut self, key: Key, value: Option<Value>) -> Option<Option<Value>> {
         while value.is_some()
             && !self.gaps.is_empty()
@@ -44,6 +55,21 @@ impl Writes {
             self.add_gap(gap.beyond(&key, Direction::Forward));
         }
         self.entries.insert(key, value)
+    }
+
+    /// Notes many writes, whose keys must not descend. Of several for one key, the last one counts.
+    pub(super) fn insert_all(&mut self, mut writes: Vec<(Key, Option<Value>)>) {
+        let Some((last, _)) = writes.last().filter(|_| self.gaps.is_empty()) else {
+            return writes
+                .into_iter()
+                .for_each(|(key, value)| drop(self.insert(key, value)));
+        };
+        // As a rule no earlier write lies among the new ones, and then nothing is left to sort.
+        let mut before = Vec::from_iter(self.take_entries());
+        let behind = before.split_off(before.partition_point(|(key, _)| key <= last));
+        writes.splice(..0, before);
+        writes.extend(behind);
+        self.entries = Entries::from(WriteSet::from(writes));
     }
 
     /// Undoes a write. `before` is what [`insert`](Writes::insert) returned for it.

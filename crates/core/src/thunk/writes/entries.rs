@@ -5,40 +5,40 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::ops::Bound;
 
-use ahash::RandomState;
-use indexmap::IndexMap;
-
+use super::by_table::ByTable;
+use super::sorted::Sorted;
 use crate::key::{Key, KeyRange, Value, WriteSet};
-
-/// A sorted list is given up for a change that would move more writes than this.
-const MOVED_MAX: usize = 32;
 
 #[derive(Default)]
 pub(super) struct Entries {
     form: Form,
-    /// Whether hashed writes had to be sorted before the end, which must not happen again.
+    /// Whether unordered writes had to be sorted before the end, which must not happen again.
     needs_order: bool,
 }
 
 enum Form {
     /// While the writes are few, or their keys roughly ascend.
-    Sorted(WriteSet),
-    /// To find keys by their hash and sort them once costs less than a tree.
-    Hashed(Box<Hashed>),
+    Sorted(Sorted),
+    /// To sort the writes once costs less than a tree.
+    ByTable(Box<ByTable>),
     /// For a thunk that goes on writing in any order after it has scanned its own writes.
     Tree(BTreeMap<Key, Option<Value>>),
-}
-
-struct Hashed {
-    writes: IndexMap<Key, Option<Value>, RandomState>,
-    /// The range of the last scan, and how many of the first writes are known to lie outside it.
-    unwritten: Option<(KeyRange, usize)>,
 }
 
 impl Default for Form {
     #[inline]
     fn default() -> Self {
-        Self::Sorted(WriteSet::new())
+        Self::Sorted(Sorted::default())
+    }
+}
+
+impl From<WriteSet> for Entries {
+    fn from(sorted: WriteSet) -> Self {
+        let form = Form::Sorted(sorted.into());
+        Self {
+            form,
+            ..Self::default()
+        }
     }
 }
 
@@ -47,21 +47,30 @@ impl Entries {
     pub(super) fn get(&self, key: &Key) -> Option<&Option<Value>> {
         match &self.form {
             Form::Sorted(sorted) => sorted.get(key),
-            Form::Hashed(hashed) => hashed.writes.get(key),
+            Form::ByTable(by_table) => by_table.get(key),
             Form::Tree(tree) => tree.get(key),
         }
     }
 
     /// Returns the write that it replaces.
-    #[inline]
+    #[inline(never)]
     pub(super) fn insert(&mut self, key: Key, value: Option<Value>) -> Option<Option<Value>> {
         match &mut self.form {
-            Form::Sorted(sorted) => match sorted.position_of(&key) {
-                Err(position) if position + MOVED_MAX < sorted.len() => self.insert_out_of_order(key, value),
-                position => sorted.insert_at(position, key, value),
+            Form::Sorted(sorted) => match sorted.position_for(&key) {
+                Some(position) => sorted.insert_at(position, key, value),
+                None => self.insert_out_of_order(key, value),
             },
-            Form::Hashed(hashed) => hashed.writes.insert(key, value),
+            Form::ByTable(by_table) => by_table.insert(key, value),
             Form::Tree(tree) => tree.insert(key, value),
+        }
+    }
+
+    /// The same for a caller that does not ask what it replaces.
+    #[inline(always)]
+    pub(super) fn put(&mut self, key: Key, value: Option<Value>) {
+        match &mut self.form {
+            Form::ByTable(by_table) => by_table.put(key, value),
+            _ => drop(self.insert(key, value)),
         }
     }
 
@@ -71,26 +80,24 @@ impl Entries {
         let sorted = self.take();
         self.form = match self.needs_order {
             true => Form::Tree(sorted.into()),
-            false => Form::Hashed(Box::new(Hashed {
-                writes: IndexMap::from_iter(sorted),
-                unwritten: None,
-            })),
+            false => Form::ByTable(Box::new(sorted.into())),
         };
-        self.insert(key, value)
+        // The key is new, or it would not have had to be moved in.
+        self.put(key, value);
+        None
     }
 
     pub(super) fn remove(&mut self, key: &Key) {
         self.put_in_order();
         if let Form::Sorted(sorted) = &self.form
-            && sorted
-                .position_of(key)
-                .is_ok_and(|position| position + MOVED_MAX < sorted.len())
+            && let Ok(position) = sorted.writes.position_of(key)
+            && sorted.is_far_from_end(position)
         {
             self.form = Form::Tree(self.take().into());
         }
         match &mut self.form {
-            Form::Sorted(sorted) => sorted.remove(key),
-            Form::Hashed(_) => unreachable!("they were just put in order"),
+            Form::Sorted(sorted) => sorted.writes.remove(key),
+            Form::ByTable(_) => unreachable!("they were just put in order"),
             Form::Tree(tree) => tree.remove(key),
         };
     }
@@ -99,8 +106,8 @@ impl Entries {
     #[inline]
     pub(super) fn take(&mut self) -> WriteSet {
         match mem::take(&mut self.form) {
-            Form::Sorted(sorted) => sorted,
-            Form::Hashed(hashed) => WriteSet::from_iter(hashed.writes),
+            Form::Sorted(sorted) => sorted.writes,
+            Form::ByTable(by_table) => by_table.into_sorted(),
             Form::Tree(tree) => WriteSet::from_iter(tree),
         }
     }
@@ -109,8 +116,8 @@ impl Entries {
     /// may be called until the next change.
     #[inline]
     pub(super) fn prepare_scan(&mut self, range: &KeyRange) -> bool {
-        if let Form::Hashed(hashed) = &mut self.form
-            && hashed.is_known_to_lack(range)
+        if let Form::ByTable(by_table) = &mut self.form
+            && by_table.is_known_to_lack(range)
         {
             return false;
         }
@@ -122,8 +129,8 @@ impl Entries {
     pub(super) fn within(&self, range: &KeyRange) -> impl DoubleEndedIterator<Item = (&Key, &Option<Value>)> + use<'_> {
         let end = range.end().map_or(Bound::Unbounded, Bound::Excluded);
         let (sorted, tree) = match &self.form {
-            Form::Sorted(sorted) => (Some(sorted.within(range)), None),
-            Form::Hashed(_) => unreachable!("a scan is prepared first"),
+            Form::Sorted(sorted) => (Some(sorted.writes.within(range)), None),
+            Form::ByTable(_) => unreachable!("a scan is prepared first"),
             Form::Tree(tree) => (None, Some(tree.range((Bound::Included(range.start()), end)))),
         };
         sorted.into_iter().flatten().chain(tree.into_iter().flatten())
@@ -131,27 +138,10 @@ impl Entries {
 
     #[inline]
     fn put_in_order(&mut self) {
-        if let Form::Hashed(_) = self.form {
-            self.form = Form::Sorted(self.take());
+        if let Form::ByTable(_) = self.form {
+            self.form = Form::Sorted(self.take().into());
             self.needs_order = true;
         }
-    }
-}
-
-impl Hashed {
-    /// Whether no write lies in `range`, if looking at each write once in all can tell. A pass over
-    /// a table scans ever smaller ranges ahead of its writes, and so never needs their order.
-    fn is_known_to_lack(&mut self, range: &KeyRange) -> bool {
-        let examined = match self.unwritten.take() {
-            None => 0,
-            Some((unwritten, examined)) if unwritten.covers(range) => examined,
-            Some(_) => return false,
-        };
-        if self.writes[examined..].keys().any(|key| range.contains(key)) {
-            return false;
-        }
-        self.unwritten = Some((range.clone(), self.writes.len()));
-        true
     }
 }
 
@@ -166,17 +156,27 @@ mod tests {
     enum Step {
         /// Writes so many keys from the first one on, at this distance.
         Write(u8, u8, u8),
+        /// The same without a read, and without asking what is replaced.
+        Put(u8, u8, u8),
         Remove(u8),
         Scan(u8, u8),
     }
 
-    fn key(number: u8) -> Key {
-        Key::new([number])
+    /// Keys ascend with their numbers. Most lie in tables of `size` keys, and some between those.
+    fn key_in(size: u8, number: u8) -> Key {
+        let name = format!("t{:03}", number / size);
+        match number % size {
+            0 => Key::new(name),
+            1 => Key::joined([name.as_bytes(), &[0]]),
+            last if last == size - 1 => Key::joined([name.as_bytes(), &[1]]),
+            _ => Key::joined([name.as_bytes(), &[0, number]]),
+        }
     }
 
     fn step() -> impl Strategy<Value = Step> {
         prop_oneof![
             4 => (0..100_u8, 1..50_u8, 1..4_u8).prop_map(|(first, count, gap)| Step::Write(first, count, gap)),
+            6 => (0..100_u8, 1..50_u8, 1..4_u8).prop_map(|(first, count, gap)| Step::Put(first, count, gap)),
             1 => any::<u8>().prop_map(Step::Remove),
             3 => (100..250_u8, 250..=255_u8).prop_map(|(start, end)| Step::Scan(start, end)),
         ]
@@ -184,7 +184,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_form_answers_like_a_tree(steps in vec(step(), 0..20)) {
+        fn every_form_answers_like_a_tree(steps in vec(step(), 0..20), size in 4..=255_u8) {
+            let key = |number| key_in(size, number);
             let (mut entries, mut tree) = (Entries::default(), BTreeMap::new());
             for (step, time) in steps.into_iter().zip(0_u8..) {
                 match step {
@@ -192,6 +193,10 @@ mod tests {
                         let value = Some(Value::new([time]));
                         prop_assert_eq!(entries.get(&key), tree.get(&key));
                         prop_assert_eq!(entries.insert(key.clone(), value.clone()), tree.insert(key, value));
+                    },
+                    Step::Put(first, count, gap) => for key in (0..count).map(|nth| key(first + nth * gap)) {
+                        entries.put(key.clone(), Some(Value::new([time])));
+                        tree.insert(key, Some(Value::new([time])));
                     },
                     Step::Remove(number) => {
                         entries.remove(&key(number));
@@ -213,10 +218,10 @@ mod tests {
     fn a_pass_that_scans_ahead_of_its_writes_never_sorts_them() {
         let mut entries = Entries::default();
         for row in 0..=255_u8 {
-            assert!(!entries.prepare_scan(&KeyRange::new(Key::new([1, row]), key(2))));
+            assert!(!entries.prepare_scan(&KeyRange::new(Key::new([1, row]), Key::new([2]))));
             entries.insert(Key::new([1, row]), None);
             entries.insert(Key::new([2, row.wrapping_mul(77)]), None);
         }
-        assert!(matches!(entries.form, Form::Hashed(_)));
+        assert!(matches!(entries.form, Form::ByTable(_)));
     }
 }

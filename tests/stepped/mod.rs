@@ -34,6 +34,8 @@ pub(crate) struct Stepped {
     written: Vec<Key>,
     /// How many keys each range deletion has removed.
     pub(crate) range_deletions: Vec<usize>,
+    /// The cost of the last transaction, whether it has committed or not.
+    pub(crate) cost: u64,
 }
 
 impl Stepped {
@@ -45,6 +47,7 @@ impl Stepped {
             read: Vec::new(),
             written: Vec::new(),
             range_deletions: Vec::new(),
+            cost: 0,
         }
     }
 
@@ -146,6 +149,7 @@ impl Stepped {
         };
         let (effects, _) = registry.try_out(&record, now, &view).unwrap();
         let read = view.read.into_inner();
+        self.cost = effects.cost;
         if let Outcome::Aborted(abort) = effects.outcome {
             return Err(abort.to_string());
         }

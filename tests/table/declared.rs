@@ -237,6 +237,45 @@ fn comparing_entries_in_place_writes_what_building_them_does() {
         let _general = without_shortcuts();
         assert_eq!(ended, general.call(&put), "{label:?}");
         assert_eq!(quick.rows, general.rows, "{label:?}");
+        assert_eq!(quick.cost, general.cost, "{label:?}");
+    }
+}
+
+/// Goes on after a row whose code is taken.
+#[thunk]
+fn save_labels(tx: &mut Evaluation<'_>, labels: &[Label]) -> Result<(), Abort> {
+    labels.iter().for_each(|label| drop(label.save(tx)));
+    Ok(())
+}
+
+#[test]
+fn many_new_and_changed_rows_are_written_and_cost_the_same_without_shortcuts() {
+    let mut random = Xoshiro256PlusPlus::seed_from_u64(2);
+    let mut quick = Stepped::at(7);
+    quick.deploy(&Label::TABLE.into()).unwrap();
+    let mut general = quick.clone();
+    for round in 1..=8 {
+        let mut label = || {
+            let id = random.random_range(0..30 * round);
+            let code = if random.random_bool(0.8) { id } else { id / 2 };
+            Label {
+                id,
+                code: (id % 5 > 0).then(|| code.to_string()),
+                // Some rows are too large to share an allocation with their entries.
+                text: "a".repeat(usize::from(id % 4).pow(3) * 40),
+                rank: (id % 3 > 0).then_some(id.into()),
+                count: random.random(),
+            }
+        };
+        let save = save_labels(Vec::from_iter((0..80).map(|_| label())));
+        quick.call(&save).unwrap();
+        check(&quick, "labels");
+        let _general = without_shortcuts();
+        general.call(&save).unwrap();
+        assert!(
+            quick.rows == general.rows && quick.cost == general.cost,
+            "round {round}"
+        );
     }
 }
 

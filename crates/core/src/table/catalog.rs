@@ -1,16 +1,17 @@
 //! What the database knows of its registered tables. It is stored and replicated as rows of
 //! [`TABLES`], which programs may read and watch.
 
-use std::cell::RefCell;
+use std::cell::{Cell, OnceCell, RefCell};
 use std::ops::Deref;
 use std::rc::Rc;
 
 use serde::{Deserialize, Serialize};
 
-use super::entries::Index;
+use super::entries::{Index, IndexEntries};
 use super::index_rules::{IndexRules, TotalRule};
+use super::rule_comparison::RuleComparison;
 use super::{Table, range_of};
-use crate::codec::{self, Annexed, decode_value, is_same_name};
+use crate::codec::{self, Annexed, Fields, decode_value, is_same_name};
 use crate::key::{INDEXES_PREFIX, Key, KeyRange, Value};
 use crate::thunk::Evaluation;
 use crate::thunk::job::JobId;
@@ -90,6 +91,9 @@ pub(crate) struct Maintained {
     has_rules: bool,
     /// Whether each index has a rule of fields, or is a total.
     pub(super) needs_no_code: bool,
+    comparison: OnceCell<RuleComparison>,
+    /// The last indexes of which `are_plain_for` was asked, and its answer.
+    plain_for: Cell<(&'static [Index], bool)>,
 }
 
 impl Deref for Maintained {
@@ -115,7 +119,42 @@ impl Maintained {
             has_rules: !rules.is_empty(),
             indexes,
             rules,
+            ..Self::default()
         })
+    }
+
+    /// Whether the rules yield exactly these entries from these fields, shares aside. It may say no
+    /// although they do.
+    #[inline]
+    pub(super) fn plainly_yields(&self, row: &Key, fields: Fields<'_>, entries: &IndexEntries) -> bool {
+        let new = || RuleComparison::new(&self.rules.fields, fields);
+        self.comparison.get_or_init(new).agrees(row, fields, entries)
+    }
+
+    /// Whether these are exactly the indexes that a table has `declared`, all are ready and have a
+    /// rule of fields, and none is a reference.
+    #[inline]
+    pub(super) fn are_plain_for(&self, declared: &'static [Index]) -> bool {
+        if !std::ptr::eq(self.plain_for.get().0, declared) {
+            self.compare_with(declared);
+        }
+        self.plain_for.get().1
+    }
+
+    #[cold]
+    fn compare_with(&self, declared: &'static [Index]) {
+        let rules = &self.rules;
+        let is_usable = |state: &IndexState| state.is_ready && declared.iter().any(|index| state.is(index));
+        let is_declared = |name: &str| declared.iter().any(|index| index.name == name);
+        let are_plain = self.has_rules
+            && self.needs_no_code
+            && Index::need_no_code(declared)
+            && rules.totals.is_empty()
+            && rules.references.is_empty()
+            && self.indexes.len() == declared.len()
+            && self.indexes.iter().all(is_usable)
+            && rules.fields.iter().all(|rule| is_declared(&rule.index));
+        self.plain_for.set((declared, are_plain));
     }
 
     #[inline]

@@ -56,7 +56,7 @@ pub(super) fn put(
     let mut after = evaluation.encoded(&row, new.table.encode_over(new.value, before.as_ref()))?;
     let writer = table.writer(evaluation);
     if writer.has_no_entries(evaluation, before.as_ref()) {
-        return evaluation.put_in_table(&row, after.into_value());
+        return evaluation.row_writes().put(row, after.into_value());
     }
     let mut entries = match &writer.remembered {
         Some(remembered) => {
@@ -67,7 +67,7 @@ pub(super) fn put(
         }
         None => (new.entries)(),
     };
-    writer.write(evaluation, &row, before.as_ref(), Some(after), &mut entries)
+    writer.put(evaluation, row, before.as_ref(), after, &mut entries)
 }
 
 pub(super) fn delete(table: &dyn Changed, evaluation: &mut Evaluation<'_>, row: Key) -> Result<(), Abort> {
@@ -85,7 +85,7 @@ pub(super) fn delete(table: &dyn Changed, evaluation: &mut Evaluation<'_>, row: 
 fn replaced(table: &dyn Changed, evaluation: &mut Evaluation<'_>, row: &Key) -> Result<Option<Value>, Abort> {
     evaluation.check_writable(table.name())?;
     match table.has_entries() {
-        true => evaluation.get(row),
+        true => evaluation.get_before_write(row),
         false => evaluation.replaced(row),
     }
 }

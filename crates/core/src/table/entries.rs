@@ -449,6 +449,15 @@ impl Entry {
         is_same_name(self.index.as_bytes(), index.as_bytes())
     }
 
+    /// What describes the type of its key, if it has no value and neither ends nor sums the row.
+    #[inline]
+    pub(super) fn key_type_if_plain(&self) -> Option<fn(&mut Vec<u8>)> {
+        match (&self.content, self.kind) {
+            (Content::Empty(key_type), Kind::Plain | Kind::Unique) => Some(*key_type),
+            _ => None,
+        }
+    }
+
     /// The value without a link to its row.
     pub(super) fn value(&self) -> Value {
         match &self.content {

@@ -8,12 +8,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::entries::{IndexEntries, Kind};
-use super::key::{encode_string, strip_plain_string};
+use super::key::encode_string;
 use super::share::{Amount, Share, is_share};
 use super::{NAME_END, TableKey, begin};
-use crate::codec::{Annexed, Fields, Lent, Reusable, Scalar, Spares, is_same_name};
-use crate::key::{KEPT_BYTES_MAX, Key, KeyRange, with_buffer};
+use crate::codec::{Annexed, Fields, Lent, Reusable, Scalar, Spares};
+use crate::key::{KEPT_BYTES_MAX, Key, KeyRange};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -115,26 +114,6 @@ impl IndexRules {
         implied
     }
 
-    /// Whether the rules yield exactly these entries from these fields, shares aside. Each write
-    /// asks, so this builds no key, and may say no although they do.
-    pub(super) fn plainly_yield(&self, row: &Key, fields: Fields<'_>, entries: &IndexEntries) -> bool {
-        let all = || entries.iter().filter(|(_, entry)| entry.kind != Kind::Share);
-        let mut yielded = 0;
-        for rule in &self.fields {
-            let agrees = match all().find(|(_, entry)| entry.is_in(&rule.index)) {
-                Some((key, _)) => {
-                    yielded += 1;
-                    rule.plainly_yields(row, fields, key) == Some(true)
-                }
-                None => with_buffer(|key| rule.append_key(row, fields, key)) != Some(true),
-            };
-            if !agrees {
-                return false;
-            }
-        }
-        yielded == all().count()
-    }
-
     /// The entries that a stored row has without listing them.
     pub(super) fn implied(&self, row: &Key, annex: &Annexed<'_>) -> Implied {
         match annex.lists_all() {
@@ -146,13 +125,31 @@ impl IndexRules {
     /// The keys of all entries of a stored row, those that it lists first. It may lack an entry of
     /// an index that is not ready, and another row may then hold a unique one.
     pub(crate) fn entries_of(&self, row: &Key, annex: &Annexed<'_>) -> Vec<Key> {
-        let mut keys = Vec::from_iter(annex.link_bytes().filter(|link| !is_share(link)).map(Key::new));
+        let mut keys = Vec::new();
+        let Ok(()) = self.visit_entries(row, annex, |key| {
+            keys.push(Key::new(key));
+            Ok::<_, std::convert::Infallible>(())
+        });
+        keys
+    }
+
+    /// Visits the bytes of those keys, until a visit fails.
+    #[inline]
+    pub(super) fn visit_entries<E>(
+        &self,
+        row: &Key,
+        annex: &Annexed<'_>,
+        mut visit: impl FnMut(&[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        for link in annex.link_bytes().filter(|link| !is_share(link)) {
+            visit(link)?;
+        }
         for (key, _) in self.implied(row, annex).iter() {
             if annex.link_bytes().all(|link| link != key) {
-                keys.push(Key::new(key));
+                visit(key)?;
             }
         }
-        keys
+        Ok(())
     }
 }
 
@@ -179,35 +176,6 @@ impl FieldRule {
         }
         Some(true)
     }
-
-    /// `Some(true)` only if [`append_key`](Self::append_key) gives `key`, which is one of this
-    /// index.
-    #[inline]
-    fn plainly_yields(&self, row: &Key, fields: Fields<'_>, key: &[u8]) -> Option<bool> {
-        let mut rest = key.get(self.index.len() + 1..)?;
-        for field in &self.fields {
-            let value = fields.get(field.name.as_bytes())?;
-            if matches!(value, Scalar::None) {
-                rest = rest
-                    .strip_prefix(&[0])
-                    .filter(|_| field.is_optional && !self.is_sparse)?;
-                continue;
-            }
-            if field.is_optional {
-                rest = rest.strip_prefix(&[1])?;
-            }
-            rest = match (field.letter, value) {
-                (b's', Scalar::Text(bytes)) => strip_plain_string(bytes, rest)?,
-                _ => with_buffer(|encoded| {
-                    append_component(field.letter, value, encoded)?;
-                    let (start, behind) = rest.split_at_checked(encoded.len())?;
-                    is_same_name(start, encoded).then_some(behind)
-                })?,
-            };
-        }
-        let end: &[u8] = if self.is_unique { &[] } else { without_name(row) };
-        Some(is_same_name(rest, end))
-    }
 }
 
 impl Field {
@@ -230,7 +198,7 @@ impl Field {
 
 /// Returns `None` if a key of this type cannot hold the value.
 #[inline]
-fn append_component(letter: u8, value: Scalar<'_>, out: &mut Vec<u8>) -> Option<()> {
+pub(super) fn append_component(letter: u8, value: Scalar<'_>, out: &mut Vec<u8>) -> Option<()> {
     fn integer<K>(value: Scalar<'_>, out: &mut Vec<u8>) -> Option<()>
     where
         K: TableKey + TryFrom<u128> + TryFrom<i128>,

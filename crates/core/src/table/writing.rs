@@ -257,7 +257,7 @@ impl Writer<'_> {
                         write.leave_unlisted(rules, value.as_ref(), entries);
                     }
                 }
-                value.map(|value| write.linked_by(rules, value, entries))
+                value.map(|value| write.linked_by(maintained, value, entries))
             }
             None => value.map(|value| value.linked(expiry, entries.iter().map(|(key, _)| key))),
         };
@@ -359,7 +359,7 @@ impl Writer<'_> {
                 && self.rule().is_some_and(|rule| !rule.converts());
             before.has_new_entries = before.is_all_implied
                 && annex.expiry.is_none()
-                && new.is_some_and(|new| maintained.rules().plainly_yield(row, annex.fields(), new));
+                && new.is_some_and(|new| maintained.plainly_yields(row, annex.fields(), new));
             if !before.has_new_entries {
                 before.implied = maintained.rules().implied(row, annex);
             }
@@ -508,15 +508,15 @@ impl Write<'_> {
     /// The stored form of a new row, which lists only the entries that the rules do not yield. If
     /// they yield one that the row is not to have, it lists all, and says so.
     #[inline]
-    fn linked_by(&self, rules: &IndexRules, value: NewRow<'_>, entries: &IndexEntries) -> Value {
+    fn linked_by(&self, maintained: &Maintained, value: NewRow<'_>, entries: &IndexEntries) -> Value {
         if codec::takes_shortcuts()
             && let Some(fields) = value.drafted_fields()
-            && rules.plainly_yield(self.row, fields, entries)
+            && maintained.plainly_yields(self.row, fields, entries)
         {
             let shares = entries.iter().filter(|(_, entry)| entry.kind == Kind::Share);
             return value.linked(self.expiry, shares.map(|(link, _)| link));
         }
-        self.linked_with_rest(rules, value, entries)
+        self.linked_with_rest(maintained.rules(), value, entries)
     }
 
     /// The same where the rules may yield other entries than the code.
@@ -642,7 +642,7 @@ impl Write<'_> {
         let value = self.stored_form(entry);
         let is_unique = entry.kind == Kind::Unique;
         let found = if is_unique || self.is_repair {
-            evaluation.get(key)?
+            evaluation.get_before_write(key)?
         } else {
             None
         };

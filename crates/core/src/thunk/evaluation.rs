@@ -4,18 +4,21 @@
 //! transaction itself, and nested thunks have savepoints. Tests: `tests/thunks/`.
 
 mod checks;
+mod gathered;
 mod history;
 mod lineage;
 mod locks;
 mod random;
 mod raw;
 mod registered;
+mod row_writes;
 mod scope;
 
 use std::any::Any;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 
+pub(crate) use self::gathered::Gathered;
 use self::raw::Writer;
 use super::access::{Access, Touch};
 use super::cost::Metered;
@@ -75,7 +78,7 @@ pub struct Evaluation<'a> {
     draws: Option<Box<random::Draws>>,
     /// How many jobs were scheduled so far.
     jobs: u32,
-    lineage: Option<Box<lineage::Lineage>>,
+    lineage: Option<std::rc::Rc<lineage::Lineage>>,
     /// The owner of the first key that was touched, which gets the jobs (P-10).
     near: OnceCell<Option<GroupId>>,
     /// Whether Plimsoll's own code runs, which may write protected keys.
@@ -175,6 +178,20 @@ impl<'a> Evaluation<'a> {
     ///
     /// The footprint does not declare `key` as read or written, and no declared range contains it.
     pub fn get(&mut self, key: &Key) -> Result<Option<Value>, Abort> {
+        self.read(key, codec::takes_shortcuts())
+    }
+
+    /// The same for a key that is about to be written, after which only its history asks for the
+    /// stored value.
+    pub(crate) fn get_before_write(&mut self, key: &Key) -> Result<Option<Value>, Abort> {
+        if self.manifest.is_some_and(|manifest| !manifest.histories.is_empty()) {
+            return self.get(key);
+        }
+        self.read(key, false)
+    }
+
+    #[inline(always)]
+    fn read(&mut self, key: &Key, is_remembered: bool) -> Result<Option<Value>, Abort> {
         self.check(Touch::Reads(key))?;
         match self.writes.get(key).cloned() {
             Some(written) => {
@@ -190,7 +207,7 @@ impl<'a> Evaluation<'a> {
             }
             None => {
                 let found = self.stored(key)?.map(|versioned| versioned.value);
-                if codec::takes_shortcuts() {
+                if is_remembered {
                     self.last_read.swap(0, 1);
                     self.last_read[0] = Some((key.clone(), found.clone()));
                 }
@@ -609,6 +626,11 @@ impl<'a> Evaluation<'a> {
         self.view.cost()
     }
 
+    /// Takes back what was counted since the [cost](Self::cost) was `before`.
+    pub(crate) fn refund_since(&mut self, before: u64) {
+        self.view.refund(before);
+    }
+
     /// Does something whose cost does not count afterwards.
     pub(crate) fn free_of_charge<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
         let before = self.cost();
@@ -624,6 +646,7 @@ impl<'a> Evaluation<'a> {
         self.view.charge(bytes).map_err(|abort| self.fail(abort))
     }
 
+    #[inline(always)]
     fn stored(&mut self, key: &Key) -> Result<Option<Versioned>, Abort> {
         self.view.get(key).map_err(|abort| self.fail(abort))
     }
@@ -680,9 +703,11 @@ impl<'a> Evaluation<'a> {
         }
         let mut written = key.clone();
         written.detach();
-        let before = self.writes.insert(written, value);
         if self.calls > 0 {
+            let before = self.writes.insert(written, value);
             self.undo.push((key.clone(), before));
+        } else {
+            self.writes.put(written, value);
         }
         Ok(())
     }

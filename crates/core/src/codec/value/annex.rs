@@ -227,9 +227,11 @@ pub(crate) fn append_expiry(bytes: &mut Vec<u8>, expiry: Hlc) {
     append_annex(bytes, |_| {}, Some(expiry), |_| {}, &[]);
 }
 
-#[inline]
+#[inline(always)]
 pub(super) fn push_links<'k>(bytes: &mut Vec<u8>, links: impl IntoIterator<Item = &'k [u8]>) {
-    links.into_iter().for_each(|link| push_counted(bytes, link));
+    for link in links {
+        push_counted(bytes, link);
+    }
 }
 
 /// The plain value and the annex, without its length and marker.

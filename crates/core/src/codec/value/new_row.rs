@@ -103,6 +103,27 @@ impl<'k> NewRow<'k> {
         }
     }
 
+    /// Lends a buffer with the bytes of [`into_value`](Self::into_value), to which more may be
+    /// appended.
+    #[inline]
+    pub(crate) fn with_bytes<T>(self, work: impl FnOnce(&mut Vec<u8>) -> T) -> T {
+        let (mut form, mut copy) = (self.form, Vec::new());
+        let bytes = match &mut form {
+            Form::Drafted(draft, key_type) => {
+                let writer = &mut *draft.writer;
+                let (bytes, details) = (writer.written.bytes_mut(), &writer.details);
+                let details = |bytes: &mut Vec<u8>| bytes.extend_from_slice(details);
+                append_annex(bytes, *key_type, None, details, &writer.description.bytes);
+                bytes
+            }
+            Form::Stored(value) => {
+                copy.extend_from_slice(value.as_bytes());
+                &mut copy
+            }
+        };
+        work(bytes)
+    }
+
     /// The stored form with this expiry and these links, if it has an annex to hold them.
     pub(crate) fn linked<'l>(self, expiry: Option<Hlc>, links: impl Iterator<Item = &'l [u8]>) -> Value {
         match self.form {

@@ -83,6 +83,80 @@ impl<'a> Fields<'a> {
     }
 }
 
+/// The way to one field, which serves all rows whose descriptions agree up to the field's value.
+#[derive(Debug)]
+pub(crate) struct FieldPath {
+    passed: Vec<Passed>,
+    /// Where the description of the field's value begins.
+    pub(crate) described_bytes: usize,
+}
+
+/// A plain value before a field.
+#[derive(Clone, Copy, Debug)]
+enum Passed {
+    Number,
+    String,
+    Bytes(u8),
+}
+
+impl<'a> Fields<'a> {
+    pub(crate) fn description(self) -> &'a [u8] {
+        self.description
+    }
+
+    /// Returns `None` unless all fields up to this one have short names that stand in place, and
+    /// those before it hold scalars.
+    pub(crate) fn path_to(self, name: &[u8]) -> Option<FieldPath> {
+        let mut tags = self.description.strip_prefix(&[Tag::Struct as u8])?;
+        let mut passed = Vec::new();
+        while let [FIELD, number, rest @ ..] = tags
+            && number & 0x81 == 0
+            && passed.len() <= NESTED_PARTS_MAX as usize
+        {
+            let found;
+            (found, tags) = rest.split_at_checked(usize::from(number / 2))?;
+            if found == name {
+                let described_bytes = self.description.len() - tags.len();
+                return Some(FieldPath {
+                    passed,
+                    described_bytes,
+                });
+            }
+            if let Some(inner) = tags.strip_prefix(&[Tag::Some as u8]) {
+                passed.push(Passed::Bytes(1));
+                tags = inner;
+            }
+            passed.push(match Tag::from_repr(*tags.split_off_first()?)? {
+                Tag::Unsigned | Tag::Signed => Passed::Number,
+                Tag::Text | Tag::Bytes => Passed::String,
+                Tag::Byte | Tag::SignedByte | Tag::Bool | Tag::None => Passed::Bytes(1),
+                Tag::Float32 => Passed::Bytes(4),
+                Tag::Float64 => Passed::Bytes(8),
+                _ => return None,
+            });
+        }
+        None
+    }
+
+    /// What [`get`](Self::get) finds for the name of a path that serves this row.
+    #[inline(always)]
+    pub(crate) fn at(self, path: &FieldPath) -> Option<Scalar<'a>> {
+        let mut reader = Reader::of(self);
+        for passed in &path.passed {
+            match passed {
+                Passed::Number => reader.number().map(drop),
+                Passed::String => reader.string().map(drop),
+                Passed::Bytes(count) => reader.plain.split_off(..usize::from(*count)).map(drop),
+            }?;
+        }
+        reader.tags = self.description.get(path.described_bytes..)?;
+        if reader.tags.first() == Some(&TEXT) {
+            return reader.string().map(Scalar::Text);
+        }
+        reader.scalar()
+    }
+}
+
 #[derive(Clone, Copy)]
 pub(super) struct Reader<'a> {
     /// What is left of the plain encoding and of the description.
@@ -144,7 +218,13 @@ impl<'a> Reader<'a> {
 
     #[inline(always)]
     pub(super) fn string(&mut self) -> Option<&'a [u8]> {
-        let length = usize::try_from(self.number()?).ok()?;
+        let length = match self.plain {
+            [short @ ..=250, rest @ ..] => {
+                self.plain = rest;
+                usize::from(*short)
+            }
+            _ => usize::try_from(self.number()?).ok()?,
+        };
         self.plain.split_off(..length)
     }
 
@@ -253,6 +333,53 @@ impl<'a> Reader<'a> {
                     self.skip_nested()?;
                 }
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::sample::Index;
+    use serde::{Deserialize, Serialize};
+
+    use super::super::annex::Annexed;
+    use super::super::row::encode_row;
+    use super::*;
+
+    #[derive(Serialize, Deserialize)]
+    struct Row {
+        a: u128,
+        b: Option<String>,
+        c: f32,
+        d: Option<i16>,
+        e: f64,
+        f: bool,
+        g: String,
+        h: Vec<u8>,
+        i: u8,
+    }
+
+    proptest! {
+        #[test]
+        fn a_path_finds_what_the_name_does_in_sound_and_damaged_rows(
+            (a, b, c, d, e, f, h, i) in any::<(u128, Option<String>, f32, Option<i16>, f64, bool, Vec<u8>, u8)>(),
+            (g, shift) in ("[a-z]{0,300}", 0..128_u32),
+            damage in any::<Option<(Index, u8)>>(),
+        ) {
+            let row = encode_row(&Row { a: a >> shift, b, c, d, e, f, g, h, i }, b"Q", 1).unwrap();
+            let sound = Annexed::of(row.as_bytes()).unwrap().fields();
+            let mut plain = sound.plain.to_vec();
+            if let Some((position, byte)) = damage {
+                *position.get_mut(&mut plain) = byte;
+            }
+            let fields = Fields { plain: &plain, ..sound };
+            for name in b"abcdefgh".chunks(1) {
+                let path = sound.path_to(name).unwrap();
+                // A NaN does not equal itself.
+                prop_assert_eq!(format!("{:?}", fields.at(&path)), format!("{:?}", fields.get(name)));
+            }
+            prop_assert!(sound.path_to(b"i").is_none() && sound.path_to(b"j").is_none());
         }
     }
 }

@@ -286,6 +286,7 @@ pub mod transaction {
 #[cfg(feature = "macros")]
 #[doc(hidden)]
 pub mod macros {
+    pub use plimsoll_core::codec::call::{EachOf, reads_as};
     pub use plimsoll_core::codec::fields::{FieldSlot, element, read_fields};
     pub use plimsoll_core::thunk::schema::probe::Probed;
     pub use serde::{self, Deserialize, Serialize};

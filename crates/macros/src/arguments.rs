@@ -41,6 +41,18 @@ impl Argument {
         })
     }
 
+    /// The type of the elements, if the field seems to be a `Vec`.
+    pub(crate) fn element(&self) -> Option<&Type> {
+        if let Type::Path(path) = &self.kept
+            && let Some(list) = path.path.segments.last().filter(|last| last.ident == "Vec")
+            && let PathArguments::AngleBracketed(within) = &list.arguments
+            && let GenericArgument::Type(element) = within.args.first()?
+        {
+            return Some(element);
+        }
+        None
+    }
+
     /// The field that holds the argument.
     pub(crate) fn field(&self, visibility: &syn::Visibility) -> TokenStream {
         let Self {

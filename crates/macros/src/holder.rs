@@ -22,6 +22,26 @@ pub(crate) fn define(vis: &Visibility, kind: &Ident, arguments: &[Argument]) -> 
     }
 }
 
+/// The constant with which a thunk that takes lists is read back. By position a struct is a tuple.
+pub(crate) fn reads_back(arguments: &[Argument]) -> Option<TokenStream> {
+    /// Serde reads no longer tuple.
+    const ARGUMENTS_MAX: usize = 16;
+    if arguments.len() > ARGUMENTS_MAX || arguments.iter().all(|argument| argument.element().is_none()) {
+        return None;
+    }
+    let types = arguments.iter().map(|argument| {
+        let kept = &argument.kept;
+        match argument.element() {
+            Some(element) => quote!(::plimsoll::macros::EachOf<#kept, #element>),
+            None => quote!(#kept),
+        }
+    });
+    Some(quote! {
+        const __READS_BACK: ::core::option::Option<fn(&::plimsoll::key::Value) -> ::core::primitive::bool> =
+            ::core::option::Option::Some(::plimsoll::macros::reads_as::<(#(#types,)*)>);
+    })
+}
+
 /// A `Deserialize` that reads like the derived one, and takes far less time to compile.
 fn deserialize(kind: &Ident, arguments: &[Argument]) -> TokenStream {
     let fields = Vec::from_iter(arguments.iter().map(|argument| &argument.name));

@@ -78,12 +78,14 @@ fn expand_as(
         (quote!(Thunk), quote!(evaluate), "transaction")
     };
     let internal = is_internal.then(|| quote! { const __IS_INTERNAL: bool = true; });
+    let reads_back = crate::holder::reads_back(&arguments);
     let of_thunk = (!is_query).then(|| {
         quote! {
             const VERSION: u32 = #version;
             const FINDS_KEYS: bool = #finds_keys;
             const BODY_HASH: ::core::option::Option<u64> = ::core::option::Option::Some(#hash);
             #internal
+            #reads_back
 
             #[allow(unused_variables, clippy::clone_on_copy)]
             fn footprint(&self) -> ::plimsoll::transaction::Footprint {

@@ -50,6 +50,7 @@ pub use builtin::{
 };
 pub use builtin::{DeleteRanges, Restoring};
 pub use cost::Effects;
+pub(crate) use evaluation::Gathered;
 pub use evaluation::{Evaluation, other_type};
 
 pub use crate::key::Direction;
@@ -160,6 +161,11 @@ pub trait Thunk: Serialize + DeserializeOwned + 'static {
     /// Whether nodes refuse it from clients, which `#[thunk(internal)]` asks for.
     #[doc(hidden)]
     const __IS_INTERNAL: bool = false;
+
+    /// Reads encoded arguments back without keeping their lists, which `#[thunk]` can do because it
+    /// has written their `Deserialize`.
+    #[doc(hidden)]
+    const __READS_BACK: Option<fn(&crate::key::Value) -> bool> = None;
 
     /// All that the thunk may touch, computed from its arguments alone. It must exist for all
     /// arguments, because a client may send any.

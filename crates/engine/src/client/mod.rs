@@ -235,11 +235,19 @@ pub fn resolution(outcome: &Outcome) -> Result<Result<Resolution, Abort>, Decode
 /// Replicas could read the arguments neither by position nor like the row of a table, or they have
 /// more than [`RECORD_BYTES_MAX`] bytes. A panic of the type's serde code is an error too.
 pub fn arguments<T: Thunk>(thunk: &T) -> Result<Value, EncodeError> {
-    encode_arguments(thunk, &ThunkId::of::<T>())
+    encode_arguments(thunk, T::__READS_BACK, &ThunkId::of::<T>())
 }
 
-fn encode_arguments(arguments: &dyn codec::AnyRow, thunk: &ThunkId) -> Result<Value, EncodeError> {
-    catch(|| codec::call::encode(arguments, RECORD_BYTES_MAX)).unwrap_or_else(|message| {
+fn encode_arguments(
+    arguments: &dyn codec::AnyRow,
+    reads_back: Option<fn(&Value) -> bool>,
+    thunk: &ThunkId,
+) -> Result<Value, EncodeError> {
+    let encode = || match reads_back {
+        Some(reads_back) => codec::call::encode_checked_by(arguments, RECORD_BYTES_MAX, reads_back),
+        None => codec::call::encode(arguments, RECORD_BYTES_MAX),
+    };
+    catch(encode).unwrap_or_else(|message| {
         let reason = format!("the serde code of thunk {thunk} panicked: {message}");
         Err(EncodeError::Unsupported { reason })
     })

@@ -1,8 +1,12 @@
 //! Arguments and outputs that pass from one build of a program to another.
 
-use serde::Serialize;
+use std::any::TypeId;
+use std::fmt;
+use std::marker::PhantomData;
+
 use serde::de::value::{MapAccessDeserializer, StrDeserializer};
-use serde::de::{DeserializeOwned, DeserializeSeed, MapAccess};
+use serde::de::{DeserializeOwned, DeserializeSeed, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::annex::Annexed;
 use super::description::Tag;
@@ -18,7 +22,9 @@ use super::sample::{Numbers, explore, outline_of};
 use super::shortcuts::takes_shortcuts;
 use super::tree::Tree;
 use super::write::ValueWriter;
-use super::{VALUE_ENCODING_BYTES_MAX, encode_value_within, read_bytes, read_strictly};
+use super::{
+    VALUE_ENCODING_BYTES_MAX, checked_plain, encode_value_within, read_bytes, read_plain, read_strictly, write_plain,
+};
 use crate::codec::{DecodeError, EncodeError};
 use crate::key::Value;
 use crate::rules::Rules;
@@ -33,6 +39,54 @@ pub fn by_name(value: &dyn AnyRow) -> Option<Value> {
 /// back that way.
 pub fn encode(value: &dyn AnyRow, limit: usize) -> Result<Value, EncodeError> {
     encode_value_within(value, limit).or_else(|error| like_row(value, limit, error))
+}
+
+/// The same for arguments that `reads_back` reads like their own type, but with less memory.
+pub fn encode_checked_by(
+    value: &dyn AnyRow,
+    limit: usize,
+    reads_back: fn(&Value) -> bool,
+) -> Result<Value, EncodeError> {
+    let checked = write_plain(&|writer| value.write(writer), limit).and_then(|plain| {
+        if takes_shortcuts() && reads_back(&plain) {
+            return Ok(plain);
+        }
+        checked_plain(value, plain)
+    });
+    checked.or_else(|error| like_row(value, limit, error))
+}
+
+/// Whether a plain value can be read as a `T`.
+pub fn reads_as<T: DeserializeOwned>(plain: &Value) -> bool {
+    read_plain(plain, "", &mut |reader| T::deserialize(reader).map(drop)).is_ok()
+}
+
+/// Reads what the list `L` does. If that is a `Vec<T>`, it drops each element before it reads the
+/// next, so that the allocator hands out the same memory again.
+#[derive(Debug)]
+pub struct EachOf<L, T>(PhantomData<(L, T)>);
+
+impl<'de, L: Deserialize<'de> + 'static, T: Deserialize<'de> + 'static> Deserialize<'de> for EachOf<L, T> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        // A macro sees only names, and the program may have another type that is called `Vec`.
+        if TypeId::of::<L>() == TypeId::of::<Vec<T>>() {
+            return from.deserialize_seq(Self(PhantomData));
+        }
+        L::deserialize(from).map(|_| Self(PhantomData))
+    }
+}
+
+impl<'de, L, T: Deserialize<'de>> Visitor<'de> for EachOf<L, T> {
+    type Value = Self;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a sequence")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Self, A::Error> {
+        while elements.next_element::<T>()?.is_some() {}
+        Ok(self)
+    }
 }
 
 /// Encodes a value whose encoding by position has failed with `error`. Types with serde's `tag`,

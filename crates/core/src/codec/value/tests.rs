@@ -238,3 +238,36 @@ fn an_output_skips_its_read_back_only_if_its_type_cannot_fail_it() {
     let widened = [Widened::Empty, Widened::Counted { count: 7, names }];
     assert_eq!(decode_output::<Vec<Widened>>(&output).unwrap(), widened);
 }
+
+#[test]
+fn arguments_that_are_read_back_element_by_element_are_accepted_and_refused_alike() {
+    use super::call::{EachOf, encode, encode_checked_by, reads_as};
+
+    #[derive(Serialize, Deserialize)]
+    #[serde(try_from = "u16")]
+    struct Even(u16);
+    impl TryFrom<u16> for Even {
+        type Error = &'static str;
+        fn try_from(number: u16) -> Result<Self, Self::Error> {
+            number.is_multiple_of(2).then_some(Self(number)).ok_or("it is odd")
+        }
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Arguments {
+        numbers: Vec<Even>,
+        name: String,
+    }
+    let reads_back = reads_as::<(EachOf<Vec<Even>, Even>, String)>;
+    for (numbers, is_readable) in [(&[][..], true), (&[2, 400], true), (&[2, 400, 7], false)] {
+        let arguments = Arguments {
+            numbers: numbers.iter().copied().map(Even).collect(),
+            name: "a".to_owned(),
+        };
+        let plain = super::encode_trusted(&arguments, 100).unwrap();
+        assert_eq!(reads_back(&plain), is_readable);
+        for limit in [4, 100] {
+            let quick = encode_checked_by(&arguments, limit, reads_back);
+            assert_eq!(format!("{quick:?}"), format!("{:?}", encode(&arguments, limit)));
+        }
+    }
+}

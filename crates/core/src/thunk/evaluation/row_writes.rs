@@ -11,7 +11,7 @@ use crate::transaction::Abort;
 
 pub(crate) struct RowWrites<'e, 'a> {
     evaluation: &'e mut Evaluation<'a>,
-    /// Whether the thunk may write any table of the program, with no consequence but the cost.
+    /// Whether the thunk may write any table of the program, unless a migration has taken it.
     is_unrestricted: bool,
 }
 
@@ -20,10 +20,8 @@ impl<'a> Evaluation<'a> {
     #[inline]
     pub(crate) fn row_writes(&mut self) -> RowWrites<'_, 'a> {
         let is_unrestricted = takes_shortcuts()
-            && self.calls == 0
             && matches!(self.access, Access::Within([allowed], None) if allowed.is_everything())
             && self.near.get().is_some()
-            && self.locks.is_none()
             && self.inherited.is_none()
             && (self.recent.get_mut().has_no_deletions || self.rules < Rules::Level7)
             && self.manifest.is_none_or(|manifest| manifest.histories.is_empty())
@@ -47,14 +45,25 @@ impl RowWrites<'_, '_> {
         if !(self.is_unrestricted && is_of_program && is_within_limits) {
             return self.evaluation.put_in_table(&key, value);
         }
-        self.evaluation.charge(ACCESS_COST + bytes.len() + value.len())?;
-        self.evaluation.writes.put(key, Some(value));
+        let evaluation = &mut *self.evaluation;
+        if evaluation.locks.is_some() {
+            evaluation.meet_locks(&key)?;
+        }
+        evaluation.charge(ACCESS_COST + bytes.len() + value.len())?;
+        if evaluation.calls > 0 {
+            let before = evaluation.writes.insert(key.clone(), Some(value));
+            evaluation.undo.push((key, before));
+        } else {
+            evaluation.writes.put(key, Some(value));
+        }
         Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use proptest::collection::vec;
     use proptest::prelude::*;
 
@@ -90,8 +99,8 @@ mod tests {
         (table, any::<u8>(), length).prop_map(|(table, byte, length)| Key::joined([table, &vec![byte; length]]))
     }
 
-    /// The writes, and their cost.
-    fn evaluate(keys: &[Key], limit: u64) -> (Result<WriteSet, Abort>, u64) {
+    /// The writes, their cost, and the tables that were taken.
+    fn evaluate(keys: &[Key], limit: u64) -> (Result<WriteSet, Abort>, u64, BTreeSet<String>) {
         let invocation = Invocation {
             id: TransactionId::from_u128(1),
             thunk: &ThunkId {
@@ -113,12 +122,25 @@ mod tests {
         let everything = [KeyRange::from(Key::default())];
         let mut evaluation = Evaluation::of(&invocation, Access::Within(&everything, None), Metered::new(&Empty, 0));
         evaluation.view.limit = limit;
+        let mut taken = BTreeSet::new();
         let ended = keys.iter().enumerate().try_for_each(|(number, key)| {
+            // Undoing a write forgets that no deletion is under way.
+            let is_known = !number.is_multiple_of(8);
             let mut writes = evaluation.row_writes();
-            assert_eq!(writes.is_unrestricted, number > 0 && takes_shortcuts());
-            writes.put(key.clone(), Value::new(number.to_le_bytes()))
+            assert_eq!(writes.is_unrestricted, is_known && takes_shortcuts());
+            let value = Value::new(number.to_le_bytes());
+            if number % 4 < 3 {
+                return writes.put(key.clone(), value);
+            }
+            // Like a step of a migration, which is sometimes undone.
+            evaluation.taking(&mut taken, |evaluation| {
+                let step = |evaluation: &mut Evaluation<'_>| evaluation.row_writes().put(key.clone(), value);
+                evaluation
+                    .tentatively(step, |_, writes| writes == 1 && number % 8 == 3)
+                    .map(drop)
+            })
         });
-        (ended.and_then(|()| evaluation.take_writes()), evaluation.cost())
+        (ended.and_then(|()| evaluation.take_writes()), evaluation.cost(), taken)
     }
 
     proptest! {

@@ -157,6 +157,11 @@ pub trait Versions: History {
         }
     }
 
+    /// The same for a batch of a pass over a table, whose rows are not read again soon.
+    fn put_batch(&mut self, at: Timestamp, writes: WriteSet) {
+        self.put_all(at, writes);
+    }
+
     /// Deletes at `at` every key of `range` that has a value. No version may lie at or above `at`.
     fn delete_range(&mut self, range: &KeyRange, at: Timestamp) {
         delete_each(self, range, at);

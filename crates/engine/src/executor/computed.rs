@@ -26,12 +26,14 @@ pub struct Computed {
     pub(super) is_maintenance: bool,
 }
 
-/// Whether the executor only has to store a write: it is no order, and bears on neither the
-/// schedule, nor the fence of a restore, nor the queue of expiries.
+/// Whether the executor surely only has to store a write: it is no order, and bears on neither
+/// the schedule, nor the fence of a restore, nor the queue of expiries.
 #[inline(always)]
 fn is_ordinary(key: &Key, value: &Option<Value>) -> bool {
-    let is_own = key.is_system() || key.as_bytes().starts_with(OWN_PREFIX.as_bytes());
-    !is_own && !restore::may_move_fence(key) && value.as_ref().is_none_or(|value| expiry_of(value).is_none())
+    let key = key.as_bytes();
+    // The keys of the system lie behind those of the schedule.
+    let may_be_own = key.first() >= OWN_PREFIX.as_bytes().first();
+    !may_be_own && !restore::may_be_fence(key) && value.as_ref().is_none_or(|value| expiry_of(value).is_none())
 }
 
 impl Computed {

@@ -262,7 +262,11 @@ impl<V: Versions> SerialExecutor<V> {
                 self.enqueue(key, place, at);
             }
         }
-        self.versions.put_all(at, writes);
+        if is_maintenance {
+            self.versions.put_batch(at, writes);
+        } else {
+            self.versions.put_all(at, writes);
+        }
         self.last = at;
         self.schedule_changes += u64::from(changes_schedule);
         if may_move_fence {

@@ -10,11 +10,17 @@ const IS_COMPRESSED: u32 = 1 << 31;
 const CONTENT_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
 
 /// Compresses the block that is the end of `buffer` from `start` on, if that saves a quarter.
-pub(super) fn compress(buffer: &mut Vec<u8>, start: usize) {
-    let (length, compressed) = (buffer.len() - start, lz4_flex::block::compress(&buffer[start..]));
-    if length <= CONTENT_BYTES_MAX && compressed.len() < length / 4 * 3 {
+/// `scratch` may have any content.
+pub(super) fn compress(buffer: &mut Vec<u8>, start: usize, scratch: &mut Vec<u8>) {
+    let length = buffer.len() - start;
+    if length > CONTENT_BYTES_MAX {
+        return;
+    }
+    scratch.resize(scratch.len().max(lz4_flex::block::get_maximum_output_size(length)), 0);
+    let compressed = lz4_flex::block::compress_into(&buffer[start..], scratch).expect("it has room for any block");
+    if compressed < length / 4 * 3 {
         buffer.truncate(start);
-        buffer.extend(compressed);
+        buffer.extend_from_slice(&scratch[..compressed]);
         buffer.extend((length as u32 | IS_COMPRESSED).to_le_bytes());
     }
 }
@@ -45,7 +51,7 @@ mod tests {
         fn a_block_comes_back_and_damage_never_panics(row: Vec<u8>, rows in 1..50_u32, at: prop::sample::Index, byte: u8) {
             let block = [row.repeat(rows as usize), rows.to_le_bytes().into()].concat();
             let mut buffer = [&[7], &block[..]].concat();
-            compress(&mut buffer, 1);
+            compress(&mut buffer, 1, &mut row.clone());
             prop_assert!(block.len() < 1_000 || buffer.len() < block.len() / 2);
             prop_assert_eq!(read(&buffer[1..]), Some(block));
             *at.get_mut(&mut buffer) = byte;

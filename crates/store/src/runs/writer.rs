@@ -71,6 +71,8 @@ pub(crate) struct FileWriter {
     /// The cache that keeps its blocks for reads that come soon.
     cache: Option<Arc<BlockCache>>,
     compresses: bool,
+    /// Memory for compressing a block.
+    scratch: Vec<u8>,
     /// See [`Section::chains`], and the first block that begins with the last key or a later one.
     chains: Vec<Range<usize>>,
     chain_start: usize,
@@ -107,6 +109,7 @@ impl FileWriter {
             last_at: FRONT,
             cache: None,
             compresses: false,
+            scratch: Vec::new(),
             chains: Vec::new(),
             chain_start: 0,
             row_bytes: 0,
@@ -322,7 +325,7 @@ impl FileWriter {
         let last = &self.ended_key;
         let copies_rows = last.starts_with(TRANSIENT_PREFIX) && block.len() >= 2 * BLOCK_BYTES;
         if self.compresses && (copies_rows || codec::table_in(last).is_some()) {
-            compression::compress(&mut self.buffer, start);
+            compression::compress(&mut self.buffer, start, &mut self.scratch);
         }
         let block = &self.buffer[start..];
         self.index.lengths.push(block.len() as u32);

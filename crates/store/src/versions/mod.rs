@@ -493,6 +493,14 @@ impl DiskVersions {
         layers
     }
 
+    /// With more than `hot_keys_max` keys it adds none to the hot rows.
+    fn add_write_set(&mut self, at: Timestamp, writes: WriteSet, hot_keys_max: usize) {
+        if !writes.is_empty() {
+            let are_hot = writes.len() <= hot_keys_max;
+            self.add_versions(at, writes, are_hot);
+        }
+    }
+
     /// Puts at least one version. Their keys must ascend. Unless they `are_hot`, they only take
     /// earlier ones out of the hot rows.
     #[inline(always)]
@@ -510,11 +518,11 @@ impl DiskVersions {
             if has_gaps && value.is_some() {
                 self.gaps.split(&key);
             }
-            if catalog::is_listed(&key) {
+            let bytes = key.as_bytes();
+            if catalog::may_be_listed(bytes) && catalog::is_listed(&key) {
                 self.catalog.forget_row(&key, at);
             }
-            self.active
-                .add(key.as_bytes(), &stamp, value.as_ref().map(Value::as_bytes));
+            self.active.add(bytes, &stamp, value.as_ref().map(Value::as_bytes));
             if are_hot {
                 self.hot.put(key, at, value);
             } else {
@@ -669,12 +677,13 @@ impl Versions for DiskVersions {
     }
 
     fn put_all(&mut self, at: Timestamp, writes: WriteSet) {
-        if writes.is_empty() {
-            return;
-        }
-        // More keys are written by a restore or a pass over a table, and are not read again soon.
-        let are_hot = writes.len() <= 4_096;
-        self.add_versions(at, writes, are_hot);
+        // More keys are written by a restore or an import, and are not read again soon.
+        self.add_write_set(at, writes, 4_096);
+    }
+
+    fn put_batch(&mut self, at: Timestamp, writes: WriteSet) {
+        // A few writes may be rows of the catalog and the schedule, and so be read soon.
+        self.add_write_set(at, writes, 256);
     }
 
     fn delete_range(&mut self, range: &KeyRange, at: Timestamp) {

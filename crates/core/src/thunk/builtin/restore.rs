@@ -36,7 +36,13 @@ pub fn is_fenced(get: impl Fn(&Key) -> Option<Value>) -> bool {
 /// Whether a write of this key may change that.
 #[inline(always)]
 pub fn may_move_fence(key: &Key) -> bool {
-    key.as_bytes().ends_with(RESTORING.as_bytes()) || key.is_system() && Order::is_under(key)
+    may_be_fence(key.as_bytes()) || Order::is_under(key)
+}
+
+/// Whether this may be the key of the fence, or of a group's copy of it.
+#[inline(always)]
+pub fn may_be_fence(key: &[u8]) -> bool {
+    key.ends_with(RESTORING.as_bytes())
 }
 
 /// Whether any of these keys and ranges is behind the fence.

@@ -88,7 +88,7 @@ impl Hole {
             Block::new(bytes[..].into()).expect("it was just built"),
             xxh3_64(&bytes),
         );
-        compress(&mut bytes, 0);
+        compress(&mut bytes, 0, &mut Vec::new());
         let is_exact = [plain_sum, xxh3_64(&bytes)].contains(&self.sum);
         Patch {
             number: self.block,

@@ -131,6 +131,14 @@ impl Maintained {
         self.comparison.get_or_init(new).agrees(row, fields, entries)
     }
 
+    /// Whether the rules yield the same entries from two rows with one key. It may say no although
+    /// they do.
+    #[inline]
+    pub(super) fn yields_alike(&self, one: Fields<'_>, other: Fields<'_>) -> bool {
+        let comparison = self.comparison.get();
+        comparison.is_some_and(|comparison| comparison.yields_alike(one, other))
+    }
+
     /// Whether these are exactly the indexes that a table has `declared`, all are ready and have a
     /// rule of fields, and none is a reference.
     #[inline]

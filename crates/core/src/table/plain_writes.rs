@@ -65,7 +65,8 @@ impl Writer<'_> {
                 && !annex.lists_all()
                 && !annex.has_links()
                 && self.own.is_some_and(|rule| !rule.converts())
-                && maintained.plainly_yields(row, annex.fields(), entries)
+                && (maintained.yields_alike(fields, annex.fields())
+                    || maintained.plainly_yields(row, annex.fields(), entries))
         };
         maintained.are_plain_for(self.declared)
             && evaluation.shared_indexes.is_none()

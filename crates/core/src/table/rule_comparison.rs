@@ -15,6 +15,8 @@ pub(super) struct RuleComparison {
     rules: Vec<(FieldRule, Vec<Option<FieldPath>>)>,
     /// The paths serve the rows whose descriptions begin with this.
     described: Vec<u8>,
+    /// The path to the last field that a rule has, if all of them have paths.
+    last: Option<FieldPath>,
 }
 
 impl RuleComparison {
@@ -25,10 +27,18 @@ impl RuleComparison {
         };
         let mut rules = Vec::from_iter(rules.iter().map(with_paths));
         rules.sort_by(|(one, _), (other, _)| one.index.cmp(&other.index));
-        let paths = rules.iter().flat_map(|(_, paths)| paths).flatten();
-        let described_bytes = paths.map(|path| path.described_bytes).max().unwrap_or(0);
-        let described = first_row.description()[..described_bytes].to_vec();
-        Self { rules, described }
+        let paths = || rules.iter().flat_map(|(_, paths)| paths);
+        let last = paths().flatten().max_by_key(|path| path.described_bytes);
+        let described = first_row.description()[..last.map_or(0, |last| last.described_bytes)].to_vec();
+        let last = last.filter(|_| paths().all(Option::is_some)).cloned();
+        Self { rules, described, last }
+    }
+
+    /// Whether two rows with one key plainly have the same values in all fields of the rules.
+    #[inline(never)]
+    pub(super) fn yields_alike(&self, one: Fields<'_>, other: Fields<'_>) -> bool {
+        let last = self.last.as_ref();
+        last.is_some_and(|last| one.begins_like(other, last)) && one.description().starts_with(&self.described)
     }
 
     /// Whether the rules yield exactly these entries from these fields, shares aside.
@@ -42,7 +52,13 @@ impl RuleComparison {
                 Some((key, entry)) if entry.is_in(&rule.index) => {
                     let paths = if has_paths { &paths[..] } else { &[] };
                     let end = if rule.is_unique { &[] } else { without_name(row) };
-                    if !strip_fields(rule, paths, fields, key).is_some_and(|rest| is_same_name(rest, end)) {
+                    let rest = match (&rule.fields[..], paths) {
+                        ([field], [Some(path)]) if field.letter == b's' && !field.is_optional => {
+                            strip_text(rule, path, &fields, key)
+                        }
+                        _ => strip_fields(rule, paths, &fields, key),
+                    };
+                    if !rest.is_some_and(|rest| is_same_name(rest, end)) {
                         return false;
                     }
                     next = entries.next();
@@ -61,11 +77,11 @@ fn yields_entry(rule: &FieldRule, row: &Key, fields: Fields<'_>) -> bool {
 }
 
 /// What follows the rule's fields in a key of its index, if that has the values of this row.
-#[inline(always)]
+#[inline(never)]
 fn strip_fields<'k>(
     rule: &FieldRule,
     paths: &[Option<FieldPath>],
-    fields: Fields<'_>,
+    fields: &Fields<'_>,
     key: &'k [u8],
 ) -> Option<&'k [u8]> {
     let mut rest = key.get(rule.index.len() + 1..)?;
@@ -88,6 +104,12 @@ fn strip_fields<'k>(
         };
     }
     Some(rest)
+}
+
+/// The same for a rule whose only field is a text.
+#[inline(never)]
+fn strip_text<'k>(rule: &FieldRule, path: &FieldPath, fields: &Fields<'_>, key: &'k [u8]) -> Option<&'k [u8]> {
+    strip_plain_string(fields.text_at(path)?, key.get(rule.index.len() + 1..)?)
 }
 
 #[inline(never)]

@@ -221,6 +221,29 @@ pub(super) fn append_annex(
     bytes.extend_from_slice(&end);
 }
 
+/// Like [`append_annex`] for one short link and a description of one tag, as nearly all index
+/// entries have. Returns `false`, and appends nothing, if a length would need more than a byte.
+#[inline(always)]
+pub(super) fn append_short_annex(bytes: &mut Vec<u8>, key_type: fn(&mut Vec<u8>), link: &[u8], tag: u8) -> bool {
+    const SHORT_BYTES_MAX: usize = 120;
+    let start = bytes.len();
+    bytes.extend_from_slice(&[HAS_LINKS, 0]);
+    key_type(bytes);
+    let described = bytes.len() - start - 2;
+    if described.max(link.len()) > SHORT_BYTES_MAX {
+        bytes.truncate(start);
+        return false;
+    }
+    bytes[start + 1] = described as u8;
+    bytes.extend_from_slice(&[link.len() as u8 + 1, link.len() as u8]);
+    bytes.extend_from_slice(link);
+    let mut end = [tag; 2 + MARKER.len()];
+    end[1] = (described + link.len() + 5) as u8;
+    end[2..].copy_from_slice(&MARKER);
+    bytes.extend_from_slice(&end);
+    true
+}
+
 /// Appends the annex of a value that expires, and is no row of any type.
 #[inline]
 pub(crate) fn append_expiry(bytes: &mut Vec<u8>, expiry: Hlc) {

@@ -5,7 +5,7 @@ use std::mem::ManuallyDrop;
 use serde::de::DeserializeOwned;
 
 use super::super::{DecodeError, EncodeError};
-use super::annex::{Annexed, append_annex, push_links};
+use super::annex::{Annexed, append_annex, append_short_annex, push_links};
 use super::description::Tag;
 use super::details::{Details, encode_names};
 use super::dialect::is_exact;
@@ -95,6 +95,11 @@ pub(crate) fn append_empty_row(
     expiry: Option<Hlc>,
     link: Option<&[u8]>,
 ) {
+    if let (None, Some(link)) = (expiry, link)
+        && append_short_annex(out, key_type, link, Tag::Unit as u8)
+    {
+        return;
+    }
     append_annex(out, key_type, expiry, |out| push_links(out, link), &[Tag::Unit as u8]);
 }
 
@@ -275,5 +280,24 @@ mod tests {
         let _inexact = crate::codec::inexactly();
         let empty = super::empty_row(|out| out.extend(b"sQ"), None, None);
         assert_eq!(empty, super::encode_row(&(), b"sQ", 1).unwrap());
+    }
+
+    #[test]
+    fn an_empty_row_with_a_link_of_any_length_has_the_bytes_of_the_general_code() {
+        let key_types: [fn(&mut Vec<u8>); 3] = [
+            |out| out.push(b's'),
+            |out| out.extend([b'Q'; 120]),
+            |out| out.extend([b'Q'; 130]),
+        ];
+        for key_type in key_types {
+            let unlinked = super::empty_row(key_type, None, None);
+            let annex = super::Annexed::of(unlinked.as_bytes()).unwrap();
+            for link in (0..300).map(|length| vec![7; length]) {
+                assert_eq!(
+                    super::empty_row(key_type, None, Some(&link)),
+                    annex.linked(None, [&link[..]])
+                );
+            }
+        }
     }
 }

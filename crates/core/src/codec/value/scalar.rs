@@ -84,7 +84,7 @@ impl<'a> Fields<'a> {
 }
 
 /// The way to one field, which serves all rows whose descriptions agree up to the field's value.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct FieldPath {
     passed: Vec<Passed>,
     /// Where the description of the field's value begins.
@@ -141,6 +141,36 @@ impl<'a> Fields<'a> {
     /// What [`get`](Self::get) finds for the name of a path that serves this row.
     #[inline(always)]
     pub(crate) fn at(self, path: &FieldPath) -> Option<Scalar<'a>> {
+        self.reader_at(path)?.scalar()
+    }
+
+    /// The same if that is a text, and no `Some` of one.
+    #[inline(always)]
+    pub(crate) fn text_at(self, path: &FieldPath) -> Option<&'a [u8]> {
+        let mut reader = self.reader_at(path)?;
+        if reader.tags.first() != Some(&TEXT) {
+            return None;
+        }
+        reader.string()
+    }
+
+    /// Whether both rows are described alike, and have the same values up to the end of the field
+    /// of a path that serves this one.
+    #[inline]
+    pub(crate) fn begins_like(self, other: Fields<'_>, last: &FieldPath) -> bool {
+        let Some(mut reader) = self.reader_at(last) else {
+            return false;
+        };
+        let is_passed = match reader.tags.first() {
+            Some(&TEXT) => reader.string().is_some(),
+            _ => reader.scalar().is_some(),
+        };
+        let passed = &self.plain[..self.plain.len() - reader.plain.len()];
+        is_passed && other.plain.starts_with(passed) && self.description == other.description
+    }
+
+    #[inline(always)]
+    fn reader_at(self, path: &FieldPath) -> Option<Reader<'a>> {
         let mut reader = Reader::of(self);
         for passed in &path.passed {
             match passed {
@@ -150,10 +180,7 @@ impl<'a> Fields<'a> {
             }?;
         }
         reader.tags = self.description.get(path.described_bytes..)?;
-        if reader.tags.first() == Some(&TEXT) {
-            return reader.string().map(Scalar::Text);
-        }
-        reader.scalar()
+        Some(reader)
     }
 }
 
@@ -378,6 +405,14 @@ mod tests {
                 let path = sound.path_to(name).unwrap();
                 // A NaN does not equal itself.
                 prop_assert_eq!(format!("{:?}", fields.at(&path)), format!("{:?}", fields.get(name)));
+                if let Some(text) = fields.text_at(&path) {
+                    prop_assert_eq!(fields.get(name), Some(Scalar::Text(text)));
+                }
+                prop_assert!(sound.begins_like(sound, &path));
+                let is_alike = sound.begins_like(fields, &path);
+                for earlier in b"abcdefgh".chunks(1).filter(|earlier| is_alike && *earlier <= name) {
+                    prop_assert_eq!(format!("{:?}", fields.get(earlier)), format!("{:?}", sound.get(earlier)));
+                }
             }
             prop_assert!(sound.path_to(b"i").is_none() && sound.path_to(b"j").is_none());
         }

@@ -832,7 +832,9 @@ impl Detector {
             // An epoch needs a coordinator.
             wish = waiting;
         }
-        let is_asked_for = |node: &NodeId| *node != self.own || stay.contains(node) || stay.is_empty();
+        // A node leaves its own return to the other members, if there are any to propose it.
+        let is_alone = stay.is_empty() || membership.members[..] == [self.own];
+        let is_asked_for = |node: &NodeId| *node != self.own || stay.contains(node) || is_alone;
         let choose = |able: &BTreeSet<NodeId>| membership.placement.choose(able, &membership.coordinators);
         let asked_for = choose(&wish.iter().copied().filter(is_asked_for).collect());
         let is_same = asked_for.iter().copied().eq(coordinators());

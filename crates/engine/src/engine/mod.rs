@@ -15,7 +15,7 @@
 //!                                 └◀──┴─Ask───▶ Reader     reads, dry runs, watches ──▶ answers
 //! ```
 //!
-//! The [`Engine`] only routes. Each of its parts owns its state and its handlers, and sees the rest
+//! The [`Engine`] only routes. Each of its parts has its own fields and handlers, and sees the rest
 //! of the process through a borrowed `Context`. The worker and the reader share one state behind a
 //! lock. A [`LocalReader`] reads this state too, on the threads of callers in the same process.
 //!

@@ -608,6 +608,25 @@ fn a_removed_front_returns_to_a_group_only_once_it_knows_the_epoch() {
 }
 
 #[test]
+fn the_only_member_of_a_group_proposes_its_own_return_once_the_root_group_has_it_back() {
+    let (mut root, group, ended) = of_process(&[1, 2]);
+    let members = Membership {
+        members: vec![node(1)],
+        coordinators: vec![node(2)],
+        ..ended.clone()
+    };
+    let mut group = group.succeed(&mut root.liveness, &ended, &members, at(0));
+    group.follow(&[node(2)], at(0));
+    let mut process = (root, group, members);
+    for time in (10..=3000).step_by(10) {
+        process.0.on_heard(node(2), at(time), &Profile::lan());
+    }
+    assert_eq!(wish_of_group(&mut process, 3000), None);
+    process.1.follow(&[node(1), node(2)], at(3000));
+    assert_eq!(wish_of_group(&mut process, 3000), nodes(&[1, 2]));
+}
+
+#[test]
 fn a_group_removes_a_front_that_the_root_group_has_removed_unless_no_other_is_left() {
     let mut process = of_process(&[1, 2]);
     process.0.liveness.has_pre_vote = true;

@@ -41,6 +41,10 @@ side_by_side() {
     return $status
 }
 
+slow_tests() {
+    grep -v '^#\|^$' .ci/slow.txt
+}
+
 summary() {
     printf '\n== passed\n'
     cat "$scratch/times"

@@ -609,21 +609,18 @@ fn a_removed_front_returns_to_a_group_only_once_it_knows_the_epoch() {
 
 #[test]
 fn the_only_member_of_a_group_proposes_its_own_return_once_the_root_group_has_it_back() {
-    let (mut root, group, ended) = of_process(&[1, 2]);
+    let (root, _, three) = of_process(&[2]);
     let members = Membership {
         members: vec![node(1)],
-        coordinators: vec![node(2)],
-        ..ended.clone()
+        ..three
     };
-    let mut group = group.succeed(&mut root.liveness, &ended, &members, at(0));
+    let mut group = Detector::new(node(1), &members, at(0));
+    group.join_process();
     group.follow(&[node(2)], at(0));
     let mut process = (root, group, members);
-    for time in (10..=3000).step_by(10) {
-        process.0.on_heard(node(2), at(time), &Profile::lan());
-    }
-    assert_eq!(wish_of_group(&mut process, 3000), None);
-    process.1.follow(&[node(1), node(2)], at(3000));
-    assert_eq!(wish_of_group(&mut process, 3000), nodes(&[1, 2]));
+    assert_eq!(wish_of_group(&mut process, 1), None);
+    process.1.follow(&[node(1), node(2)], at(1));
+    assert_eq!(wish_of_group(&mut process, 1), nodes(&[1, 2]));
 }
 
 #[test]

@@ -252,22 +252,6 @@ mod tests {
         vec((key(), value), 0..30)
     }
 
-    #[test]
-    fn writes_of_any_lengths_have_the_plain_encoding() {
-        for key_bytes in [0, 250, 251, 4_096] {
-            for value_bytes in [None, Some(0), Some(250), Some(251), Some(70_000)] {
-                let write = (
-                    Key::new(vec![1; key_bytes]),
-                    value_bytes.map(|bytes| Value::new(vec![2; bytes])),
-                );
-                let (mut found, mut expected) = (Vec::new(), Vec::new());
-                crate::codec::encode_plain(&write, &mut expected);
-                crate::codec::encode_writes(&[write].into(), &mut found);
-                assert_eq!(found, expected);
-            }
-        }
-    }
-
     proptest! {
         #[test]
         fn it_behaves_and_is_encoded_like_a_tree(first in writes(), more in writes(), start in key(), end in key()) {

@@ -34,13 +34,8 @@ pub(super) struct CatalogRows {
 /// Whether this is the key of such a list, or of a group's copy of one.
 #[inline(always)]
 pub(super) fn is_listed(key: &Key) -> bool {
-    may_be_listed(key.as_bytes()) && is_of_list(key)
-}
-
-/// The first byte tells nearly all keys apart.
-#[inline(always)]
-pub(super) fn may_be_listed(key: &[u8]) -> bool {
-    key.first().is_some_and(|first| *first >= INDEXES_PREFIX[0])
+    // The first byte tells nearly all keys apart.
+    key.as_bytes().first().is_some_and(|first| *first >= INDEXES_PREFIX[0]) && is_of_list(key)
 }
 
 fn is_of_list(key: &Key) -> bool {

@@ -519,7 +519,7 @@ impl DiskVersions {
                 self.gaps.split(&key);
             }
             let bytes = key.as_bytes();
-            if catalog::may_be_listed(bytes) && catalog::is_listed(&key) {
+            if catalog::is_listed(&key) {
                 self.catalog.forget_row(&key, at);
             }
             self.active.add(bytes, &stamp, value.as_ref().map(Value::as_bytes));

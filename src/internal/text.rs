@@ -73,10 +73,16 @@ pub fn prefix(text: &str) -> Result<String, String> {
     }
 }
 
-/// Replaces the control characters that a terminal would obey with escapes such as `\u{1b}`. Line
-/// feeds and tabs stay.
+/// Whether a terminal may obey this character instead of showing it: a control character, or one
+/// that breaks or reorders a line.
+pub fn is_command(letter: char) -> bool {
+    letter.is_control() || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Replaces the characters that a terminal would obey with escapes such as `\u{1b}`. Line feeds and
+/// tabs stay.
 pub fn escaped(text: &str) -> Cow<'_, str> {
-    let is_obeyed = |letter: char| letter.is_control() && !matches!(letter, '\n' | '\t');
+    let is_obeyed = |letter: char| is_command(letter) && !matches!(letter, '\n' | '\t');
     if !text.contains(is_obeyed) {
         return Cow::Borrowed(text);
     }
@@ -275,6 +281,7 @@ mod tests {
     #[test]
     fn control_characters_are_escaped_and_layout_is_kept() {
         assert_eq!(escaped("ä\t\x1b[2J\r\u{9b}\n"), "ä\t\\u{1b}[2J\\r\\u{9b}\n");
+        assert_eq!(escaped("שלום\u{202e}txt.exe"), "שלום\\u{202e}txt.exe");
     }
 
     #[test]

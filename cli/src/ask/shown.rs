@@ -4,6 +4,7 @@
 //! In JSON they are strings if they are UTF-8, and `{"hex": "..."}` otherwise. With `--hex` they
 //! always have the second form.
 
+use plimsoll::internal::text::is_command;
 use plimsoll::key::{Key, Value};
 use plimsoll::thunk::Operator;
 use plimsoll_core::codec::value::annex::plain_at;
@@ -63,7 +64,6 @@ impl Form {
 
 /// Writes JSON on one line that is safe for a terminal: JSON itself escapes only some control characters.
 pub(crate) fn json_line(json: &serde_json::Value) -> String {
-    let reorders_text = |letter| matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     let text = serde_json::to_string(json).expect("its keys are texts");
     // JSON has escaped the control characters below the space, so plain ASCII needs nothing more.
     if text.is_ascii() && !text.contains('\x7f') {
@@ -71,7 +71,7 @@ pub(crate) fn json_line(json: &serde_json::Value) -> String {
     }
     let mut line = String::with_capacity(text.len() + 1);
     for letter in text.chars() {
-        match letter.is_control() || reorders_text(letter) {
+        match is_command(letter) {
             true => line += &format!("\\u{:04x}", u32::from(letter)),
             false => line.push(letter),
         }

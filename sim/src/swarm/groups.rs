@@ -9,6 +9,9 @@ use crate::scenario::{CrashConfig, GroupsConfig, NodePlace, Place, Scenario};
 /// The share of the seeds in which a member is away until its contributions are deleted.
 const LONG_ABSENCE: f64 = 1.0 / 32.0;
 
+/// The share of the seeds without a layout of their own whose groups have one member each.
+const SINGLE_MEMBERS: f64 = 0.4;
+
 /// How many zones a seed has whose groups can move.
 pub(super) const ZONES: u32 = 3;
 
@@ -65,6 +68,16 @@ pub(super) fn draw_zones(scenario: &mut Scenario, random: &mut Stream) {
     groups.fronts.clear();
     let region = world.regions[0].clone();
     world.node.push(NodePlace { region, is_spare: true });
+}
+
+/// Where every node would hold every group, gives each group a single member in some seeds. Such a
+/// member has to do alone what the members of a group otherwise do for each other.
+pub(super) fn draw_singles(scenario: &mut Scenario, random: &mut Stream) {
+    let nodes = scenario.world.node_count();
+    let groups = scenario.world.groups.as_mut();
+    if let Some(groups) = groups.filter(|groups| groups.members.is_empty() && random.chance(SINGLE_MEMBERS)) {
+        groups.members = (0..groups.count).map(|group| vec![group % nodes + 1]).collect();
+    }
 }
 
 /// Draws the fronts and the members. In half of the layouts with room for it, fronts hold no group.

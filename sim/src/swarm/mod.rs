@@ -70,6 +70,7 @@ pub(crate) fn draw_faults(scenario: &Scenario, seed: u64) -> Scenario {
             if swarm.classes.contains(&FaultClass::MembershipChange) {
                 groups::draw_zones(&mut drawn, &mut Seed(seed).stream("swarm.zones"));
             }
+            groups::draw_singles(&mut drawn, &mut Seed(seed).stream("swarm.singles"));
         }
     }
     draw_conditions(&mut drawn, swarm, &mut random);

@@ -46,10 +46,6 @@ pub mod delays {
     pub use crate::delays::*;
 }
 
-pub mod export {
-    pub use crate::export::*;
-}
-
 pub mod page {
     pub use crate::page::*;
 }

@@ -9,7 +9,6 @@ mod client;
 mod clock;
 mod cost;
 mod delays;
-mod export;
 #[doc(hidden)]
 pub mod internal;
 mod jobs;

@@ -117,32 +117,6 @@ fn a_sound_run_exits_with_0_and_writes_its_report_and_history() {
 }
 
 #[test]
-fn a_history_for_an_outside_checker_has_its_form_or_is_refused_before_the_run() {
-    let folder = Folder::new("outside");
-    let (scenario, edn) = (folder.scenario(SCENARIO), folder.file("history.edn"));
-    let with = |checker, kind| {
-        [
-            "run",
-            &scenario,
-            "--history",
-            &edn,
-            "--history-for",
-            checker,
-            "--set",
-            kind,
-        ]
-    };
-    assert_eq!(simulator(&with("elle", "workload.kind=retwis")).status, 0);
-    let text = fs::read_to_string(&edn).unwrap();
-    assert!(
-        text.contains("[:w ") && text.lines().all(|line| line.contains(":f :txn,")),
-        "{text}"
-    );
-    assert_unusable(&with("elle", "workload.kind=transfer"), &["set workload.kind"]);
-    assert_unusable(&with("porcupine", "workload.kind=retwis"), &["must end in .json"]);
-}
-
-#[test]
 fn the_same_seed_gives_the_same_trace_and_history_in_every_process() {
     let folder = Folder::new("twice");
     let scenario = folder.scenario(SCENARIO);

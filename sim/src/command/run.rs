@@ -1,11 +1,8 @@
 //! `run`: one scenario with one seed.
 
-use std::fs::File;
-use std::io::BufWriter;
 use std::path::{Path, PathBuf};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use plimsoll_sim::internal::export::Checker;
 use plimsoll_sim::internal::recording::{Around, Recording};
 use plimsoll_sim::internal::report::{Judgement, Report};
 use plimsoll_sim::internal::run::{Finished, run};
@@ -42,9 +39,6 @@ pub(crate) struct RunArguments {
     /// .ndjson.
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
-    /// Write the history in the form that this checker reads, without snapshot reads.
-    #[arg(long, value_name = "CHECKER", requires = "history")]
-    history_for: Option<Checker>,
     /// Print the nodes' logs to standard error at this level: error, warn, info, debug or trace.
     #[arg(long, value_name = "LEVEL")]
     log: Option<tracing::Level>,
@@ -72,14 +66,6 @@ pub(crate) fn run_scenario(arguments: &RunArguments) -> u8 {
         lines.with_max_level(level).with_ansi(false).init();
     }
     let loaded = bundled::load(&arguments.scenario, &arguments.settings.all());
-    if let Some(message) = loaded
-        .as_ref()
-        .ok()
-        .and_then(|scenario| unusable_checker(arguments, scenario))
-    {
-        say(message);
-        return UNUSABLE;
-    }
     let run = loaded.and_then(|scenario| simulate(arguments, &scenario).map(|finished| (scenario, finished)));
     let (scenario, finished) = match run {
         Ok(run) => run,
@@ -123,22 +109,6 @@ fn unusable_history(path: &Path) -> Option<String> {
     })
 }
 
-/// Says why the checker that is named could not read the history.
-fn unusable_checker(arguments: &RunArguments, scenario: &Scenario) -> Option<String> {
-    let (ending, path) = (arguments.history_for?.extension(), arguments.history.as_ref()?);
-    if path.extension().is_none_or(|given| given != ending) {
-        return Some(format!(
-            "--history {}: for this checker the name must end in .{ending}",
-            path.display()
-        ));
-    }
-    (!Checker::can_judge(&draw(scenario, arguments.seed).workload)).then(|| {
-        "--history-for: the run must have one workload, of list-append, retwis, ycsb+t or put2: \
-         set workload.kind, or take another seed if a swarm draws the workload"
-            .to_owned()
-    })
-}
-
 fn simulate(arguments: &RunArguments, scenario: &Scenario) -> Result<Finished, ScenarioError> {
     let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr());
     let style =
@@ -177,10 +147,7 @@ fn write_files(arguments: &RunArguments, scenario: &Scenario, finished: &Finishe
         write_file(path, &page::of_run(finished, &drawn, &recording, &arguments.replay()))?;
     }
     if let Some(path) = &arguments.history {
-        let written = match arguments.history_for {
-            Some(checker) => File::create(path).and_then(|file| checker.write(&finished.history, BufWriter::new(file))),
-            None => finished.history.write_to_file(path),
-        };
+        let written = finished.history.write_to_file(path);
         written.map_err(|error| format!("{} cannot be written: {error}", path.display()))?;
     }
     Ok(())

@@ -61,6 +61,8 @@ pub struct Finished {
     pub first_breach: Option<Breach>,
     /// The crashes, in the order of time.
     pub crashes: Vec<Crash>,
+    /// The faults that lasted to the end, in words, each with its start in virtual microseconds.
+    pub lasting_faults: Vec<(u64, String)>,
     /// What was on each node's disk, sampled every minute.
     pub disks: Vec<DiskSample>,
     /// What each node did, by its place.
@@ -138,6 +140,7 @@ pub fn run(
         pauses: outcome.pauses,
         first_breach: outcome.breaches.into_iter().next(),
         crashes: outcome.crashes,
+        lasting_faults: outcome.lasting_faults,
         nodes: outcome.nodes,
         messages: outcome.messages,
         disks: outcome.disks,

@@ -49,6 +49,15 @@ fn the_diagram_has_the_way_of_the_slowest_transaction_through_its_node() {
 }
 
 #[test]
+fn the_timeline_names_each_lasting_fault_and_shows_lone_commits() {
+    let settings = "--set faults.lasting=true --set workload.arrivals={closed={think_ms=500}}";
+    let page = page("lasting", &format!("run five-regions {settings}"), 0);
+    let (timeline, _) = page.split_once("id=\"recording\"").unwrap();
+    assert_eq!(timeline.matches(" s on: n").count(), 2);
+    assert!(timeline.contains("<circle"));
+}
+
+#[test]
 fn a_run_opens_on_its_summary_and_timeline_and_is_compared_with_the_nearest_majority() {
     let page = page(
         "summary",

@@ -164,7 +164,11 @@ impl Chart<'_> {
                     false => color.stroke_width(2),
                 };
                 for piece in line.points.split(|(_, value)| value.is_nan()) {
-                    chart.draw_series(LineSeries::new(piece.iter().copied(), style))?;
+                    match piece {
+                        // A line through one point would be invisible.
+                        [point] => chart.draw_series([Circle::new(*point, 2, style.filled())])?,
+                        _ => chart.draw_series(LineSeries::new(piece.iter().copied(), style))?,
+                    };
                 }
             }
             area.present()?;

@@ -5,6 +5,7 @@ use std::fmt::Write;
 use serde::Serialize;
 
 use super::chart::{AXIS_LEFT, AXIS_WIDTH};
+use crate::run::Finished;
 use crate::scenario::{DiskFault, Scenario, SlowPart};
 
 /// One fault.
@@ -69,6 +70,20 @@ pub(super) fn write_timeline(page: &mut String, faults: &[Fault], end_s: f64) {
         );
     }
     page.push_str("</svg>\n</figure>\n");
+}
+
+/// Returns the faults of a finished run. Only the run shows which nodes got lasting ones, and when.
+pub(super) fn of_run(scenario: &Scenario, finished: &Finished) -> Vec<Fault> {
+    let mut planned = scenario.clone();
+    planned.faults.lasting = false;
+    let mut faults = faults_of(&planned, finished.virtual_us as f64 / 1e6);
+    faults.extend(finished.lasting_faults.iter().map(|(since_us, what)| Fault {
+        from_s: *since_us as f64 / 1e6,
+        until_s: None,
+        what: what.clone(),
+    }));
+    faults.sort_by(|one, other| one.from_s.total_cmp(&other.from_s));
+    faults
 }
 
 /// Returns the faults of a scenario. `end_s` is the length of the run: later faults did not happen.
@@ -171,7 +186,7 @@ pub(crate) fn faults_of(scenario: &Scenario, end_s: f64) -> Vec<Fault> {
         add(change.at_s, Some(change.at_s + MOMENT_S), what.join(", "));
     }
     if config.lasting {
-        add(0.0, None, "at some moment one node gets a fault that lasts".to_owned());
+        add(0.0, None, "at some moment a minority gets faults that last".to_owned());
     }
     if config.damage.is_some() {
         add(0.0, None, "the stores are damaged again and again".to_owned());

@@ -39,7 +39,7 @@ pub fn of_run(finished: &Finished, scenario: &Scenario, recording: &Recording, r
     let report = &finished.report;
     let title = format!("{}, seed {}", report.scenario, report.seed);
     let mut page = begin(&title, report.judgement());
-    let faults = faults_of(scenario, finished.virtual_us as f64 / 1e6);
+    let faults = faults::of_run(scenario, finished);
     summary(&mut page, report);
     timeline(&mut page, finished, scenario, recording, &faults);
     diagram::write(&mut page, finished, recording, &faults);

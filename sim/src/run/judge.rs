@@ -364,6 +364,7 @@ mod tests {
         Run {
             pauses: Default::default(),
             sick_since_us: BTreeMap::new(),
+            lasting_faults: Vec::new(),
             links_busy_us: Vec::new(),
             threads: Vec::new(),
             trace_hash: 0,

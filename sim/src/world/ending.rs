@@ -114,6 +114,11 @@ impl<C: Clients> World<C> {
         breaches.sort_by_key(|breach| breach.time_us);
         let run = Run {
             sick_since_us: self.sickness.iter().flat_map(Sickness::since_us).collect(),
+            lasting_faults: Vec::from_iter(
+                self.sickness
+                    .iter()
+                    .flat_map(|own| own.in_words(&self.outside.topology)),
+            ),
             pauses: self.stalls.pauses,
             trace_hash: self.trace.hash(),
             events: self.trace.total(),

@@ -63,6 +63,8 @@ pub struct Run {
     pub pauses: Pauses,
     /// The nodes that had a fault to the end, by their places, each with when it began.
     pub sick_since_us: BTreeMap<usize, u64>,
+    /// Those faults in words, each with when it began.
+    pub lasting_faults: Vec<(u64, String)>,
     /// The last events, oldest first.
     pub last_events: Vec<TraceEntry>,
 }

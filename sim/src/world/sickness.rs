@@ -13,6 +13,7 @@ use super::faults::{Fault, Trigger};
 use super::host::Host;
 use crate::port::Clients;
 use crate::scenario::{DiskFault, ExpectConfig, FaultsConfig, Scenario, SlowPart};
+use crate::topology::Topology;
 
 /// No sync of a disk that is this much slower ends within a run.
 const HUNG: f64 = 1e7;
@@ -71,6 +72,20 @@ impl Ailment {
             Self::LossyLinks => "lasting-lossy-links",
         }
     }
+
+    /// Continues a sentence that begins with the node.
+    fn in_words(self) -> &'static str {
+        match self {
+            Self::HungDisk => "has a hung disk",
+            Self::FullDisk => "has a full disk",
+            Self::CrashLoop => "is in a crash loop",
+            Self::Deaf => "hears nobody",
+            Self::Mute => "is heard by nobody",
+            Self::CutOff => "is cut off",
+            Self::SlowLinks => "has slow links",
+            Self::LossyLinks => "has lossy links",
+        }
+    }
 }
 
 pub(super) struct Sickness {
@@ -92,6 +107,12 @@ impl Sickness {
     /// The sick nodes, each with the start of its fault.
     pub(super) fn since_us(&self) -> impl Iterator<Item = (usize, u64)> {
         self.victims.iter().map(|victim| (victim.node, victim.since_us))
+    }
+
+    /// When each fault began, and what it is.
+    pub(super) fn in_words(&self, topology: &Topology) -> Vec<(u64, String)> {
+        let what = |victim: &Victim| format!("{} {}", topology.id_of(victim.node), victim.ailment.in_words());
+        Vec::from_iter(self.victims.iter().map(|victim| (victim.since_us, what(victim))))
     }
 }
 

@@ -69,10 +69,16 @@ pub(super) fn draw(scenario: &mut Scenario, world: SwarmWorld, seed: Seed) {
 
 /// A deploy restarts every node. Beside a sick minority that takes away the majority, which would
 /// excuse the very stalls and slow calls that such a seed looks for. The operator who skips a poison
-/// transaction knows nothing of builds.
+/// transaction knows nothing of builds, and the one who deploys may leave a node behind, so that no
+/// build has a member in every group if each has only one.
 fn has_room_for_waiting(scenario: &Scenario) -> bool {
     let faults = &scenario.faults;
-    scenario.obstacle_to_waiting().is_none() && !faults.lasting && !faults.beyond_budget && faults.poison.is_empty()
+    let mut members = scenario.world.groups.iter().flat_map(|groups| &groups.members);
+    members.all(|members| members.len() > 1)
+        && scenario.obstacle_to_waiting().is_none()
+        && !faults.lasting
+        && !faults.beyond_budget
+        && faults.poison.is_empty()
 }
 
 /// Whether some region stays healthy, and calls do not wait for each other's reservations.

@@ -70,7 +70,9 @@ pub(crate) fn draw_faults(scenario: &Scenario, seed: u64) -> Scenario {
             if swarm.classes.contains(&FaultClass::MembershipChange) {
                 groups::draw_zones(&mut drawn, &mut Seed(seed).stream("swarm.zones"));
             }
-            groups::draw_singles(&mut drawn, &mut Seed(seed).stream("swarm.singles"));
+            if drawn.features.drawn && drawn.faults.damage.is_none() {
+                groups::draw_singles(&mut drawn, &mut Seed(seed).stream("swarm.sole-members"));
+            }
         }
     }
     draw_conditions(&mut drawn, swarm, &mut random);

@@ -1,7 +1,7 @@
 //! The end of a run: when it has come, and what the machines hold then.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use plimsoll::id::{GroupId, NodeId};
@@ -49,6 +49,13 @@ impl<C: Clients> World<C> {
         host.has_diverged() || self.is_sick(host.place())
     }
 
+    /// The groups that have left out every member that could submit their jobs.
+    fn groups_without_jobs(&self) -> BTreeSet<GroupId> {
+        let all = || self.members().flat_map(Host::job_groups);
+        let is_served = |group| all().any(|served| served == (group, true));
+        BTreeSet::from_iter(all().map(|(group, _)| group).filter(|group| !is_served(*group)))
+    }
+
     pub(super) fn begin_tail(&mut self) {
         self.clients.lighten();
         self.phase = Phase::Tail;
@@ -79,6 +86,7 @@ impl<C: Clients> World<C> {
             && self.waiting_client.as_ref().is_none_or(WaitingClient::is_done)
             && !self.has_unnoticed_divergence()
             && bounds.iter().all(|evaluated| *evaluated >= bound)
+            && self.groups_without_jobs().is_empty()
             && !self
                 .hosts
                 .iter()
@@ -169,6 +177,11 @@ impl<C: Clients> World<C> {
         }
         if self.has_unnoticed_divergence() {
             awaited.push("a replica has diverged, and is not quarantined".to_owned());
+        }
+        for group in self.groups_without_jobs() {
+            awaited.push(format!(
+                "no member of {group} is its coordinator, so its jobs do not run"
+            ));
         }
         for machine in self.rot.iter().flat_map(|rot| &rot.damaged) {
             awaited.push(format!(

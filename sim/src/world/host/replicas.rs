@@ -72,6 +72,15 @@ impl Host {
         self.running.iter().map(|running| &running.engine)
     }
 
+    /// The groups whose jobs this machine is to submit, each with whether the group takes its records.
+    pub(in crate::world) fn job_groups(&self) -> impl Iterator<Item = (GroupId, bool)> {
+        let coordinates = self.membership().is_some_and(|root| root.is_coordinator(self.id));
+        self.engine()
+            .flat_map(Engine::nodes)
+            .filter(move |(_, node)| coordinates && node.is_member())
+            .map(|(group, node)| (group, node.membership().is_coordinator(self.id)))
+    }
+
     /// How far each replica that runs here has evaluated.
     pub(in crate::world) fn bounds(&self) -> impl Iterator<Item = (GroupId, Hlc)> {
         self.engine()

@@ -3,7 +3,7 @@
 
     benches/memory.py target/release/plimsoll
     benches/memory.py target/release/plimsoll --loads overwrites --seconds 1200
-    benches/memory.py target/release/plimsoll --loads overload --groups 12 --budget-mib 256
+    benches/memory.py target/release/plimsoll --loads overload --groups 12 --budget-mib 128
 
 It needs Linux and about 10 GB of disk, and fails if the peak of a node exceeds the budget.
 """

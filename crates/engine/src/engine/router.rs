@@ -509,8 +509,11 @@ impl<C: Caller> Engine<C> {
             step.emit(Effect::Write(prune));
         }
         self.admission.resources.declare_shortage(&mut self.cx);
-        while let Some(call) = self.admission.resources.release(&self.cx) {
-            self.on_calls(step, [call]);
+        // This adds up the records of all groups, which is too costly for each input under overload.
+        if !self.is_in_step() {
+            while let Some(call) = self.admission.resources.release(&self.cx) {
+                self.on_calls(step, [call]);
+            }
         }
         let parts = (&mut self.callers, &self.log);
         self.admission.tend(&self.cx, parts, now, step.effects);

@@ -166,11 +166,12 @@ impl<C> Resources<C> {
     pub(crate) fn bound_records(&self, cx: &mut Context) {
         let replayed = |stored: u64| (stored / 2).max(REPLAYED_BYTES_MIN) as usize;
         let replayed = self.measured().stored_bytes.map_or(usize::MAX, replayed);
-        cx.host.limits.unflushed_bytes = self.budget.unflushed_records_bytes();
+        let records = self.budget.for_records(cx.host.is_divided);
+        cx.host.limits.unflushed_bytes = records.unflushed_records_bytes();
         cx.host.limits.gathered_bytes = self.budget.answers_bytes();
         let fetched = self.budget.in_flight_bytes() / 2;
         cx.host
-            .bound_records(&mut cx.root, self.budget.records_bytes(), replayed, fetched);
+            .bound_records(&mut cx.root, records.records_bytes(), replayed, fetched);
     }
 
     pub(crate) fn on_pressure(&mut self, cx: &Context, log: &mut Durability, pressure: Pressure, now: Monotonic) {

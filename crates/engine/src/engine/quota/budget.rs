@@ -13,6 +13,9 @@ use plimsoll_core::limits::{
 /// About what a process takes without any data. It comes out of the cache's share.
 const PROGRAM_BYTES: usize = 32 << 20;
 
+/// About how many times as much memory a small record takes if it waits for other groups.
+const GROUPS_RECORD_FACTOR: usize = 3;
+
 const EXCHANGES_BYTES_MAX: usize = 4 << 20;
 
 /// How much memory one replica may take. The default has no bound.
@@ -93,6 +96,12 @@ impl Budget {
     /// An equal part of the budget, for one of so many groups.
     pub(crate) fn of_each(self, groups: usize) -> Self {
         Self(self.0 / groups.max(1))
+    }
+
+    /// The budget from which records have their shares. They count by their weights, which leave
+    /// out what a group adds to each: its placement, and its entries in the schedule.
+    pub(crate) fn for_records(self, has_groups: bool) -> Self {
+        Self(self.0 / if has_groups { GROUPS_RECORD_FACTOR } else { 1 })
     }
 
     /// Versions and outcomes that wait for a flush. One begins at half of this, and evaluation

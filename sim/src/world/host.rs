@@ -263,6 +263,11 @@ impl Host {
         self.bounds().map(|(_, bound)| bound).min()
     }
 
+    /// Whether this is a spare machine that has not been switched on yet.
+    pub(super) fn is_unused(&self) -> bool {
+        self.running.is_none() && self.incarnation == 0 && !self.genesis.is_member(self.id)
+    }
+
     /// The nodes that its node calls silent; none if it cannot say so.
     pub(super) fn silent(&self, time_us: u64) -> Vec<NodeId> {
         let running = self.running.as_ref().filter(|_| self.is_up(time_us));

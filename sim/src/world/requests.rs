@@ -5,6 +5,7 @@ use plimsoll_engine::client::failover::Miss;
 
 use super::World;
 use super::event::Event;
+use super::host::Host;
 use super::library::LOOK_US;
 use super::machines::{Machines, Owned};
 use super::outside::Outside;
@@ -123,7 +124,12 @@ impl<C: Clients> World<C> {
             .as_ref()
             .is_some_and(|all| all.layout == Layout::Embedded);
         let witnesses = self.hosts.iter().filter(|_| !is_embedded);
-        let words: Vec<_> = witnesses.map(|host| (host.id(), host.silent(time_us))).collect();
+        // A real handle learns of a node only when it has joined, and no member reports on it before.
+        let word = |host: &Host| match host.is_unused() {
+            true => vec![host.id()],
+            false => host.silent(time_us),
+        };
+        let words: Vec<_> = witnesses.map(|host| (host.id(), word(host))).collect();
         library.look(time_us, &words);
         outside.queue.push(time_us + LOOK_US, Event::Look);
     }

@@ -509,7 +509,7 @@ impl<C: Caller> Engine<C> {
             step.emit(Effect::Write(prune));
         }
         self.admission.resources.declare_shortage(&mut self.cx);
-        // This adds up the records of all groups, which is too costly for each input under overload.
+        // This adds up the records of all groups, which is too costly to do for each input.
         if !self.is_in_step() {
             while let Some(call) = self.admission.resources.release(&self.cx) {
                 self.on_calls(step, [call]);

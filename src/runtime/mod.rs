@@ -34,7 +34,7 @@ mod threads;
 mod time;
 
 pub use handle::actions::{ActionWorker, WorkerError};
-pub use handle::catalog::{IndexCheck, TableError};
+pub use handle::catalog::TableError;
 pub use handle::consume::{FeedBatch, FeedConsumer, FeedError};
 pub use handle::database::{Committed, Plimsoll, Rows};
 pub use handle::dry_run::DryRun;
@@ -42,6 +42,7 @@ pub use handle::error::{
     ChangeMembersError, DryRunError, QueryError, ReadError, ResolveError, StagedError, SubmitError, Unavailable,
     Uncertain, WatchError,
 };
+pub use handle::index_check::IndexCheck;
 pub use handle::live::Live;
 pub use handle::plan::DeployPlan;
 pub use handle::query::Answered;

@@ -20,6 +20,7 @@ mod feeds;
 mod golden;
 mod history;
 mod index;
+mod index_check;
 mod internal;
 mod keys;
 mod laws;

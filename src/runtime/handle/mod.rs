@@ -12,6 +12,7 @@ mod given_ids;
 mod groups;
 mod history;
 mod ids;
+pub(crate) mod index_check;
 mod internal;
 pub(super) mod key_types;
 mod limited;

@@ -208,18 +208,13 @@ impl Plimsoll {
     }
 
     /// Reads all rows, and returns the indexes whose entries this program's rule would not give.
-    pub(crate) async fn stale_indexes(
-        &self,
-        table: &Definition,
-        state: &TableState,
-    ) -> Result<BTreeSet<String>, ReadError> {
+    pub(crate) async fn stale_indexes(&self, table: &Definition) -> Result<BTreeSet<String>, ReadError> {
         let (mut rest, mut stale) = (range_of(table.name()), BTreeSet::new());
-        let own = self.own(table);
-        while stale.len() < state.indexes.len()
-            && let rows @ [.., (last, _)] = &self.scan(rest.clone(), ROWS_AT_ONCE).await?[..]
-        {
-            stale.extend(own.stale_indexes(state, rows));
-            rest = rest.beyond(last, Direction::Forward);
+        while let Some(page) = self.next_page(table.name(), &mut rest).await? {
+            stale.extend(self.own(table).stale_indexes(&page.state, &page.found));
+            if stale.len() >= page.state.indexes.len() {
+                break;
+            }
         }
         Ok(stale)
     }

@@ -171,7 +171,7 @@ impl Plimsoll {
                 let after = table.applied_to(Some(stored.clone())).unwrap_or_default();
                 after.indexes.iter().any(|kept| kept.is_ready && kept.name == *index)
             };
-            for index in self.stale_indexes(table, stored).await?.into_iter().filter(is_kept) {
+            for index in self.stale_indexes(table).await?.into_iter().filter(is_kept) {
                 plan.changes.push(format!(
                     "index {index} has another rule, and is built again soon after the switch; raise its version, \
                      or calls may use its old entries until then"

@@ -144,7 +144,7 @@ pub(super) async fn check_rules(shared: Weak<Shared>) -> Option<()> {
                 if !own.needs_rule_check(&state) {
                     break;
                 }
-                if let Ok(stale) = database.stale_indexes(table, &state).await
+                if let Ok(stale) = database.stale_indexes(table).await
                     && database.note_rule_check(table, stale).await
                 {
                     break;

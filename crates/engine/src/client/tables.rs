@@ -120,8 +120,8 @@ impl Upkeep {
             }
             Stage::Failures | Stage::Wake => return self.rest(),
         }
-        self.due
-            .retain(|(index, _)| !is_dropped(table(registry, *index).name()));
+        let is_gone = |(index, _): &mut (usize, _)| is_dropped(table(registry, *index).name());
+        while self.due.pop_front_if(is_gone).is_some() {}
         if !self.due.is_empty() {
             // A restore brings a catalog of its own.
             self.stage = Stage::Marker;

@@ -115,7 +115,7 @@ pub fn run(
     };
     let mut verdicts = judge::judge(scenario, &outcome, &recorder, final_reads_unanswered, replicated);
     judge::require_progress(&mut verdicts, scenario, &recorder, &stalls.borrow());
-    if let Some(verdict) = latency::judge(scenario, &topology, &outcome.sick_since_us, &recorder.history) {
+    if let Some(verdict) = latency::judge(scenario, &topology, &outcome.lasting_faults, &recorder.history) {
         verdicts.insert("latency", verdict);
     }
     let facts = RunFacts {
@@ -140,7 +140,7 @@ pub fn run(
         pauses: outcome.pauses,
         first_breach: outcome.breaches.into_iter().next(),
         crashes: outcome.crashes,
-        lasting_faults: outcome.lasting_faults,
+        lasting_faults: outcome.lasting_faults.into_values().collect(),
         nodes: outcome.nodes,
         messages: outcome.messages,
         disks: outcome.disks,

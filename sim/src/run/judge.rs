@@ -363,8 +363,7 @@ mod tests {
     fn run(ending: Ending, breaches: Vec<Breach>) -> Run {
         Run {
             pauses: Default::default(),
-            sick_since_us: BTreeMap::new(),
-            lasting_faults: Vec::new(),
+            lasting_faults: BTreeMap::new(),
             links_busy_us: Vec::new(),
             threads: Vec::new(),
             trace_hash: 0,

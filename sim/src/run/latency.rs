@@ -32,14 +32,15 @@ const SLOW_SHARE_MAX: f64 = 0.05;
 pub(super) fn judge(
     scenario: &Scenario,
     topology: &Topology,
-    sick_since_us: &BTreeMap<usize, u64>,
+    lasting_faults: &BTreeMap<usize, (u64, String)>,
     history: &History,
 ) -> Option<Verdict> {
     if !scenario.checks.fail_on_stall || !matches!(scenario.workload.arrivals, Arrivals::Open { .. }) {
         return None;
     }
-    let judged_us = sick_since_us.values().max()? + GRACE_US..us(scenario.world.load_s * 1e3);
-    let is_healthy = |node: &usize| !sick_since_us.contains_key(node);
+    let (last_began_us, _) = lasting_faults.values().max()?;
+    let judged_us = last_began_us + GRACE_US..us(scenario.world.load_s * 1e3);
+    let is_healthy = |node: &usize| !lasting_faults.contains_key(node);
     let limits_us = Vec::from_iter((0..topology.regions().len()).map(|region| {
         let front = topology.fronts_in(region).next()?;
         if !topology.nodes_in(region).all(|node| is_healthy(&node)) {

@@ -11,7 +11,6 @@ use plimsoll_workload::check::ReplicaTrace;
 
 use super::host::Host;
 use super::outcome::{Content, Ending, Run};
-use super::sickness::Sickness;
 use super::waiting::WaitingClient;
 use super::{Phase, World};
 use crate::port::Clients;
@@ -121,12 +120,9 @@ impl<C: Clients> World<C> {
         }
         breaches.sort_by_key(|breach| breach.time_us);
         let run = Run {
-            sick_since_us: self.sickness.iter().flat_map(Sickness::since_us).collect(),
-            lasting_faults: Vec::from_iter(
-                self.sickness
-                    .iter()
-                    .flat_map(|own| own.in_words(&self.outside.topology)),
-            ),
+            lasting_faults: (self.sickness.iter())
+                .flat_map(|sickness| sickness.faults(&self.outside.topology))
+                .collect(),
             pauses: self.stalls.pauses,
             trace_hash: self.trace.hash(),
             events: self.trace.total(),

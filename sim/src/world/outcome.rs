@@ -61,10 +61,9 @@ pub struct Run {
     pub breaches: Vec<Breach>,
     /// The times in which clients waited, and nothing got an outcome.
     pub pauses: Pauses,
-    /// The nodes that had a fault to the end, by their places, each with when it began.
-    pub sick_since_us: BTreeMap<usize, u64>,
-    /// Those faults in words, each with when it began.
-    pub lasting_faults: Vec<(u64, String)>,
+    /// The faults that lasted to the end, by the places of their nodes: when each began, and what
+    /// it is in words.
+    pub lasting_faults: BTreeMap<usize, (u64, String)>,
     /// The last events, oldest first.
     pub last_events: Vec<TraceEntry>,
 }

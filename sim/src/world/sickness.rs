@@ -104,15 +104,12 @@ struct Victim {
 }
 
 impl Sickness {
-    /// The sick nodes, each with the start of its fault.
-    pub(super) fn since_us(&self) -> impl Iterator<Item = (usize, u64)> {
-        self.victims.iter().map(|victim| (victim.node, victim.since_us))
-    }
-
-    /// When each fault began, and what it is.
-    pub(super) fn in_words(&self, topology: &Topology) -> Vec<(u64, String)> {
-        let what = |victim: &Victim| format!("{} {}", topology.id_of(victim.node), victim.ailment.in_words());
-        Vec::from_iter(self.victims.iter().map(|victim| (victim.since_us, what(victim))))
+    /// The sick nodes, each with the start of its fault and that fault in words.
+    pub(super) fn faults(&self, topology: &Topology) -> impl Iterator<Item = (usize, (u64, String))> {
+        self.victims.iter().map(|victim| {
+            let what = format!("{} {}", topology.id_of(victim.node), victim.ailment.in_words());
+            (victim.node, (victim.since_us, what))
+        })
     }
 }
 

@@ -643,6 +643,27 @@ fn the_end_of_a_stream_is_fetched_from_the_member_that_has_voted() {
 }
 
 #[test]
+fn neighbours_that_both_lack_the_end_of_a_stream_get_it_without_a_timeout() {
+    let mut cluster = warm(5);
+    cluster.set_delay_ms(node(1), node(2), 5);
+    [1, 2]
+        .into_iter()
+        .for_each(|id| cluster.set_delay_ms(node(id), node(5), 50));
+    cluster.run_until_ms(1_490);
+    cluster.submit(node(5), 1);
+    cluster.run_until_ms(1_500);
+    // The record reaches n3 before it fences the epoch, and the two neighbours only afterwards.
+    cluster.dead.insert(node(4));
+    cluster.change(node(1), Change::Place(Placement::AtMost(5)));
+    // A request that times out would delay the votes beyond 1,900 ms.
+    cluster.run_until_ms(1_800);
+    for id in [1, 2] {
+        assert!(epoch(&cluster, id) > Epoch::FIRST, "n{id}");
+        assert_eq!(cluster.evaluated[&node(id)].len(), 2, "n{id}");
+    }
+}
+
+#[test]
 fn a_vote_brings_the_end_of_the_stream_of_a_coordinator_that_has_died_during_the_attempt() {
     let mut cluster = warm(3);
     cluster.set_delay_ms(node(1), node(3), 200);

@@ -93,6 +93,13 @@ impl Lag {
         };
     }
 
+    /// The same, for a cut up to which this node must hold the stream before it votes. No commit
+    /// happens until a majority has voted, and the rows do not show who has the missing part.
+    pub(crate) fn on_proposed_cut(&mut self) {
+        self.on_cut();
+        self.asking = Asking::urgent();
+    }
+
     /// Notes that others hold the stream up to `furthest`, and this node up to `received`.
     pub(crate) fn on_progress(&mut self, furthest: Hlc, received: Hlc, now: Monotonic) {
         let has_grown = received > self.received;

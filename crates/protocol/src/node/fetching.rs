@@ -256,6 +256,7 @@ impl GroupState {
     }
 
     fn ask(&mut self, peers: &[NodeId], fetch: &Fetch) {
+        tracing::trace!(node = %self.config.id, ?peers, ?fetch, "fetching a part of a stream");
         for peer in peers {
             self.counters.fetches += 1;
             self.say(*peer, Message::Fetch(fetch.clone()));

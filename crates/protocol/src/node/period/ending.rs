@@ -25,7 +25,7 @@ impl Period {
             Stage::Filling(filling) if filling == decree => {}
             Stage::Open | Stage::Fenced | Stage::Filling(_) => {
                 self.stage = Stage::Filling(decree.clone());
-                self.lags.values_mut().for_each(Lag::on_cut);
+                self.lags.values_mut().for_each(Lag::on_proposed_cut);
                 self.is_changed = true;
             }
             Stage::Ended(_) => {}

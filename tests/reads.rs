@@ -135,9 +135,19 @@ async fn the_status_of_a_transaction_that_was_just_answered_is_its_outcome() {
     for _ in 0..200 {
         let committed = database.submit(&put("a", "1")).await.expect("nothing is in the way");
         let status = database.status(committed.id).await.expect("alive");
-        assert!(matches!(status.known, Known::Settled { .. }), "{status:?}");
+        let is_before_its_turn = status.evaluated < committed.timestamp.hlc && has_answered_ahead(&database).await;
+        assert!(
+            matches!(status.known, Known::Settled { .. }) || is_before_its_turn,
+            "{status:?} after {committed:?}"
+        );
     }
     database.shutdown().await;
+}
+
+/// If the machine pauses in the middle of a batch, callers are answered before its end.
+async fn has_answered_ahead(database: &Plimsoll) -> bool {
+    let replicas = database.replicas().await;
+    replicas.iter().any(|replica| replica.counters.answered_ahead > 0)
 }
 
 async fn read_each_write(database: Plimsoll) {
@@ -147,10 +157,7 @@ async fn read_each_write(database: Plimsoll) {
         let rows = database.read(ReadMode::Snapshot, Query::keys(["a".into()])).await;
         let rows = rows.expect("alive");
         if rows.at < committed.timestamp.hlc {
-            // If the machine pauses in the middle of a batch, callers are answered before its end.
-            let status = database.replicas().await;
-            let is_ahead = status.iter().any(|status| status.counters.answered_ahead > 0);
-            assert!(is_ahead, "{rows:?} after {committed:?}");
+            assert!(has_answered_ahead(&database).await, "{rows:?} after {committed:?}");
             continue;
         }
         let found = rows.answer.keys[0].as_ref().expect("it was written");

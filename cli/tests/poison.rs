@@ -128,6 +128,12 @@ async fn a_cluster_gets_over_a_thunk_that_ends_every_node() {
     Plimsoll::begin((1..=3).map(|node| (node, cluster.folder().join(format!("data-{node}"))))).unwrap();
     let mut nodes = Supervised::start(&cluster);
     let all = [1, 2, 3];
+    // A handle does not wait for nodes that have yet to listen.
+    let started = Instant::now();
+    while !cluster.ask(&all, &["put", "up", "yes"]).await.status.success() {
+        assert!(started.elapsed() < 4 * PATIENCE, "the nodes do not start");
+        sleep(Duration::from_millis(100)).await;
+    }
     let mut client = Plimsoll::remote(credentials(&cluster.credentials("client"))).thunk::<Exit>();
     for node in all {
         client = client.node(node, cluster.address(node).parse().unwrap());

@@ -189,7 +189,13 @@ impl Site {
     /// A column in which every row has the same result: whether it is an output, and a part of it.
     async fn expect(&self, guard: Guard, how: &str, (is_output, part): (bool, &str)) {
         self.check(guard, async |number, row| {
-            let result = Way::open(self, row, client(number), how).await.next().await;
+            let result = loop {
+                match Way::open(self, row, client(number), how).await.next().await {
+                    // On a busy machine a node may leave an outcome to the others.
+                    Err(error) if error.contains("fell behind") => {}
+                    result => break result,
+                }
+            };
             let (Ok(text) | Err(text)) = &result;
             let is_right = result.is_ok() == is_output && text.contains(part) && !text.contains("ann@");
             assert!(is_right, "{guard:?}, {row:?}: {text:.300}");

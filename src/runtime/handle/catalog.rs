@@ -227,9 +227,8 @@ impl Plimsoll {
         let others: Vec<_> = other_tables().flat_map(|(name, state)| state.ranges(name)).collect();
         let references = Vec::from_iter(other_tables().flat_map(|(_, state)| Expected::of(state).references_to(table)));
         let (shared, own): (Vec<_>, Vec<_>) = self
-            .row(ReadMode::Strict, TABLES, table)
+            .table_state(table)
             .await?
-            .ok_or_else(|| TableError::NotRegistered(table.to_owned()))?
             .ranges(table)
             .into_iter()
             .partition(|range| others.contains(range) || all.is_none() && *range != range_of(table));
@@ -275,6 +274,11 @@ impl Plimsoll {
         let build = self.shared.build.get().copied().unwrap_or_default();
         let program = self.registry().build().map_or(build, |named| named.bits());
         OwnTable { table, build, program }
+    }
+
+    pub(super) async fn table_state(&self, table: &str) -> Result<TableState, TableError> {
+        let state = self.row(ReadMode::Strict, TABLES, table).await?;
+        state.ok_or_else(|| TableError::NotRegistered(table.to_owned()))
     }
 
     /// Enters a table into the catalog. The inner error says why its definition is refused.

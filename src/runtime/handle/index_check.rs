@@ -83,8 +83,7 @@ impl Plimsoll {
     ///
     /// See [`TableError`].
     pub async fn check_indexes(&self, table: &str) -> Result<IndexCheck, TableError> {
-        let state = self.row(ReadMode::Strict, TABLES, table).await?;
-        let state = state.ok_or_else(|| TableError::NotRegistered(table.to_owned()))?;
+        let state = self.table_state(table).await?;
         let (expected, mut check) = (Expected::of(&state), IndexCheck::default());
         check.rows = self.check_side(table, Side::Rows, &mut check).await?;
         for index in checked_indexes(&state, &expected) {

@@ -8,7 +8,7 @@ use plimsoll::time::Hlc;
 use plimsoll_core::transaction::Record;
 use plimsoll_invariants::{Invariant, Thoroughness, Watcher};
 use plimsoll_protocol::message::Message;
-use plimsoll_protocol::{Input, LogEntry, ReadMode};
+use plimsoll_protocol::{Effect, Input, LogEntry, ReadMode};
 
 use crate::invariants::plant::{
     N1, N2, N3, SECOND, append, first, found, last_record, persist, record, row, send, underway, underway_watched,
@@ -212,6 +212,22 @@ fn i_3_an_acknowledgement_of_what_is_not_on_the_disk_is_found() {
         watcher.on_step(cluster.node(N2), std::slice::from_ref(&said));
     });
     assert_eq!(synced, []);
+}
+
+#[test]
+fn i_3_a_carried_row_may_claim_what_a_copy_of_its_owner_has_said_and_no_more() {
+    let (cluster, issued) = underway();
+    let said = |position| [send(Message::Row(row(&cluster, N2, Epoch::FIRST, position)))];
+    let carried_after = |by_copy: &[Effect]| {
+        found(&cluster, |watcher| {
+            watcher.on_copied(N2);
+            watcher.on_step_of_copy(N2, by_copy);
+            watcher.on_step(cluster.node(N1), &said(issued.hlc));
+        })
+    };
+    assert_eq!(carried_after(&said(issued.hlc)), []);
+    assert_eq!(carried_after(&said(cluster.node(N2).watermark())), [Invariant::Stable]);
+    assert_eq!(carried_after(&[]), [Invariant::Stable]);
 }
 
 #[test]

@@ -28,6 +28,7 @@ mod streams;
 
 use std::fmt;
 
+pub use observer::Watching;
 use order::Order;
 use plimsoll_core::id::{Epoch, NodeId};
 use plimsoll_core::time::Hlc;
@@ -358,9 +359,9 @@ impl Watcher {
         self.in_groups(|watcher| watcher.on_gone(node));
     }
 
-    /// Must be called when a node also runs from a copy of its disk. The observer is told nothing
-    /// about the copy. The cluster may accept the copy as the node. This is correct if the copy
-    /// lacks nothing that another node or a client was told.
+    /// Must be called when a node also runs from a copy of its disk. The observer is told only
+    /// [what the copy acknowledges](Self::on_step_of_copy). The cluster may accept the copy as the
+    /// node. This is correct if the copy lacks nothing that another node or a client was told.
     pub fn on_copied(&mut self, node: NodeId) {
         let place = self.place_of(node);
         self.nodes[place].is_copied = true;

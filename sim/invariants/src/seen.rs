@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use plimsoll_core::id::{NodeId, RequestId, TransactionId};
+use plimsoll_core::id::{Epoch, NodeId, RequestId, TransactionId};
 use plimsoll_core::quorum::majority;
 use plimsoll_core::time::{Hlc, Timestamp};
 use plimsoll_core::transaction::Record;
@@ -232,6 +232,8 @@ pub(super) struct NodeSeen {
     pub(super) has_lacked_room: bool,
     /// It also runs from a copy of its disk. The observer does not know what the copy holds.
     pub(super) is_copied: bool,
+    /// The highest position that the copy has acknowledged, by epoch and coordinator.
+    pub(super) said_by_copy: BTreeMap<(Epoch, NodeId), Hlc>,
     pub(super) run: Run,
 }
 
@@ -273,6 +275,7 @@ impl NodeSeen {
             first_kept: 0,
             has_lacked_room: false,
             is_copied: false,
+            said_by_copy: BTreeMap::new(),
             has_diverged: false,
             covered: Hlc::ZERO,
             run: Run::default(),

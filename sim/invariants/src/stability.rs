@@ -2,8 +2,10 @@
 
 use super::seen::EpochSeen;
 use super::{Invariant, NodeSeen, Thoroughness, Watcher};
+use plimsoll_core::id::NodeId;
 use plimsoll_core::lattice::Row;
 use plimsoll_core::time::Hlc;
+use plimsoll_protocol::Effect;
 use plimsoll_protocol::message::Message;
 use plimsoll_protocol::node::Node;
 
@@ -257,8 +259,30 @@ impl Watcher {
         }
     }
 
+    /// Must be called after each step of a node that runs from a [copy](Self::on_copied) of its
+    /// disk. Peers that accept the copy carry its rows as the node's.
+    pub fn on_step_of_copy(&mut self, node: NodeId, effects: &[Effect]) {
+        let place = self.place_of(node);
+        let said_by_copy = &mut self.nodes[place].said_by_copy;
+        for effect in effects {
+            let Effect::Send { messages, .. } = effect else {
+                continue;
+            };
+            for message in messages {
+                if let Message::Row(row) = message
+                    && row.node == node
+                {
+                    for (coordinator, position) in &row.positions {
+                        let said = said_by_copy.entry((row.epoch, *coordinator)).or_default();
+                        *said = (*said).max(*position);
+                    }
+                }
+            }
+        }
+    }
+
     /// Invariant I-3: a row that a node carries for another one claims no more than its owner has
-    /// said.
+    /// said, from its own disk or from a copy.
     fn on_carried_row(&mut self, place: usize, row: &Row) {
         let (Some(at), Some(owner)) = (self.epoch_place(row.epoch), self.places.get(&row.node)) else {
             return;
@@ -268,8 +292,11 @@ impl Watcher {
             let Some(slot) = self.epochs[at].stream_place(*coordinator) else {
                 continue;
             };
-            let said = self.nodes[*owner].parts[at].holdings[slot].said_ever;
-            let carried = self.epochs[at].streams[slot].count_to(*position);
+            let (owner, stream) = (&self.nodes[*owner], &self.epochs[at].streams[slot]);
+            let by_copy = owner.said_by_copy.get(&(row.epoch, *coordinator));
+            let by_copy = by_copy.map_or(0, |position| stream.count_to(*position));
+            let said = owner.parts[at].holdings[slot].said_ever.max(by_copy);
+            let carried = stream.count_to(*position);
             if carried > said {
                 self.found.add(Invariant::Stable, node, || {
                     format!(

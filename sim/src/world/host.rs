@@ -33,7 +33,7 @@ use plimsoll::id::{GroupId, NodeId};
 use plimsoll::time::Hlc;
 use plimsoll_core::thunk::{Level, Registry, registry_at};
 use plimsoll_engine::engine::{Call, Effect, Engine, Gate, Input, Write};
-use plimsoll_invariants::Violation;
+use plimsoll_invariants::{Violation, Watching};
 use plimsoll_protocol::config::{Membership, NodeConfig};
 use plimsoll_protocol::message::Message;
 use plimsoll_protocol::node::Counters;
@@ -420,8 +420,11 @@ impl Host {
         };
         let mut effects = std::mem::take(&mut running.effects);
         let now = self.clock.now(begin_us);
-        let mut watcher = (!self.has_lost_disk).then_some(&mut outside.watcher);
-        running.engine.step(&mut watcher, now, input, &mut effects);
+        let mut watching = match self.has_lost_disk {
+            false => Some(Watching::Node(&mut outside.watcher)),
+            true => self.has_copy.then_some(Watching::Copy(&mut outside.watcher)),
+        };
+        running.engine.step(&mut watching.as_mut(), now, input, &mut effects);
         running.engine.write_out(&mut effects);
         let node = running.engine.node();
         let bounds = (node.watermark(), node.evaluated());

@@ -5,7 +5,7 @@
 use plimsoll::prelude::*;
 use plimsoll::thunk::Put;
 use plimsoll_sim::Kit;
-use plimsoll_sim::scenario::{CrashConfig, Place};
+use plimsoll_sim::scenario::{CrashConfig, PauseConfig, Place};
 
 const COUNTERS: Table<u64, u64> = Table::new("counters");
 const SUMS: Table<u64, u64> = Table::new("sums");
@@ -129,7 +129,7 @@ fn held_results_across_groups_stay_serial_among_repeated_and_void_records() {
     between_regions(program, 1.0).clients(12).groups(2).run();
 }
 
-/// The node is back too soon to count as gone, but stays suspended, and so can issue no call.
+/// The node is back too soon to count as gone.
 #[test]
 fn with_groups_another_build_takes_over_from_a_node_in_a_crash_loop() {
     let switches_with_crashes_of = |node| {
@@ -147,4 +147,20 @@ fn with_groups_another_build_takes_over_from_a_node_in_a_crash_loop() {
     };
     // Only one of the nodes has the active build.
     assert!([2, 1, 3].into_iter().any(|node| switches_with_crashes_of(node) > 1));
+}
+
+/// Between its pauses the node is healthy, but it stays suspended, and so can issue no call.
+#[test]
+fn with_groups_another_build_takes_over_from_a_node_that_keeps_pausing() {
+    let switches_with_pauses_of = |node| {
+        let pause = move |at_s: u32| PauseConfig {
+            place: Place::Node(node),
+            at_s: at_s.into(),
+            for_s: 1.2,
+        };
+        let kit = between_regions(counting, 0.0).groups(1).clients(3).seconds(20);
+        let kit = kit.scenario(move |scenario| scenario.faults.pause = Vec::from_iter((5..19).step_by(2).map(pause)));
+        kit.run().faults["switch"]
+    };
+    assert!([2, 1, 3].into_iter().any(|node| switches_with_pauses_of(node) > 1));
 }

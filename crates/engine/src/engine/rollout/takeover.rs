@@ -105,7 +105,7 @@ fn is_vacant(cx: &Context, now: Monotonic) -> bool {
 }
 
 /// With groups, only the front that admits a call can issue it, and only the active build admits
-/// calls. A node in a crash loop is live most of the time, but stays suspended as a coordinator.
+/// calls. A node that has stalled is healthy again at once, but stays suspended for its backoff.
 fn can_issue(cx: &Context, build: Build, now: Monotonic) -> bool {
     let coordinators = &cx.root.membership().coordinators;
     !cx.host.is_divided || cx.running(build, coordinators, now).next().is_some()

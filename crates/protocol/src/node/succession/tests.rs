@@ -148,3 +148,24 @@ fn a_fenced_node_waits_for_a_proposer_only_until_that_has_restarted() {
         assert_eq!(succession.proposer.is_busy(), takes_over, "in run {run}");
     }
 }
+
+#[test]
+fn a_coordinator_whose_log_is_full_names_itself_to_the_others() {
+    let (own, nodes) = (node(1), [1, 2, 3].map(node));
+    let ending = Membership::new(Epoch::FIRST, nodes, nodes).unwrap();
+    let config = config(own);
+    let said_if = |is_log_full| {
+        let mut succession = Succession::new(&config, &ending, Monotonic(0));
+        let mut liveness = Liveness::of(own, &ending, Monotonic(0));
+        (liveness.has_pre_vote, liveness.is_log_full) = (true, is_log_full);
+        let mut said = Vec::new();
+        succession.on_time(&liveness, Monotonic(1_000), &config.profile, &mut said);
+        said
+    };
+    assert_eq!(said_if(false), []);
+    let report = Message::Suspicion(Suspicion {
+        epoch: Epoch::FIRST,
+        suspects: vec![own],
+    });
+    assert_eq!(said_if(true), [(node(2), report.clone()), (node(3), report)]);
+}

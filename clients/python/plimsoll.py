@@ -35,7 +35,7 @@ import types
 import uuid
 import weakref
 from collections import OrderedDict, deque
-from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator, Mapping
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -187,6 +187,10 @@ class Unknown(Failed):
 
 class _Misdated(Failed):
     """The client's own id had a wrong time, and no attempt under it can commit."""
+
+
+class _Closed(RuntimeError):
+    """The client has been closed, so no further attempt can succeed."""
 
 
 @dataclass(frozen=True)
@@ -829,7 +833,7 @@ class _Nodes:
                     if error is None or (isinstance(error, Failed) and _is_final(error)):
                         self._on_answer(node, now - began)
                         return task.result()
-                    if not isinstance(error, Exception):
+                    if isinstance(error, _Closed) or not isinstance(error, Exception):
                         raise error
                     last = _as_failure(error, node)
                     next_start, due[node] = now, now + backoff[node] * random.uniform(0.5, 1)
@@ -837,14 +841,22 @@ class _Nodes:
             raise last
         finally:
             for task in running:
-                task.cancel()
-                self._abandoned.add(task)
-                task.add_done_callback(self._forget)
+                self.abandon(task)
+
+    def abandon(self, task: asyncio.Future[Any]) -> None:
+        """Cancels a task. It may have opened a stream all the same, which is then closed."""
+        task.cancel()
+        self._hold(task)
+
+    def _hold(self, task: asyncio.Future[Any]) -> None:
+        self._abandoned.add(task)
+        task.add_done_callback(self._forget)
 
     def _forget(self, task: asyncio.Future[Any]) -> None:
         self._abandoned.discard(task)
-        if not task.cancelled():
-            task.exception()  # Otherwise asyncio logs it.
+        # Asking for the exception also keeps asyncio from logging it.
+        if not task.cancelled() and task.exception() is None and isinstance(task.result(), _Events):
+            self._hold(asyncio.ensure_future(task.result().close()))
 
 
 class _Events:
@@ -854,25 +866,6 @@ class _Events:
         self, node: str, first: ServerSentEvent, rest: AsyncGenerator[ServerSentEvent, None]
     ) -> None:
         self.node, self._first, self._rest = node, [first], rest
-
-    @classmethod
-    async def open(
-        cls, http: httpx.AsyncClient, node: str, path: str, body: bytes | None = None
-    ) -> _Events:
-        method, headers = ("POST", {"Content-Type": "application/json"}) if body else ("GET", {})
-
-        async def events() -> AsyncGenerator[ServerSentEvent, None]:
-            async with aconnect_sse(
-                http, method, node + path, content=body, headers=headers, timeout=_SILENCE_MAX
-            ) as source:
-                if not (response := source.response).is_success:
-                    content = await response.aread()
-                    raise _failure(_Response(node, response.status_code, response.headers, content))
-                async for event in source.aiter_sse():
-                    yield event
-
-        rest = events()
-        return cls(node, await rest.__anext__(), rest)
 
     async def next(self) -> ServerSentEvent:
         """Raises `Failed` if the node ends the stream, or the connection breaks or falls silent."""
@@ -887,6 +880,52 @@ class _Events:
 
     async def close(self) -> None:
         await self._rest.aclose()
+
+
+class _StreamConnections:
+    """Gives each stream an httpx client of its own, and closes that with the stream. A shared one
+    would keep for ever a connection that was cancelled just as it opened or closed.
+    """
+
+    def __init__(self, new_client: Callable[[], httpx.AsyncClient]) -> None:
+        self._new_client = new_client
+        self._clients: set[httpx.AsyncClient] = set()
+        self._is_closed = False
+
+    async def open(self, node: str, path: str, body: bytes | None = None) -> _Events:
+        rest = self._events(node, path, body)
+        return _Events(node, await rest.__anext__(), rest)
+
+    async def _events(
+        self, node: str, path: str, body: bytes | None
+    ) -> AsyncGenerator[ServerSentEvent, None]:
+        self._check_open()
+        method, headers = ("POST", {"Content-Type": "application/json"}) if body else ("GET", {})
+        http = self._new_client()
+        try:
+            async with aconnect_sse(
+                http, method, node + path, content=body, headers=headers, timeout=_SILENCE_MAX
+            ) as source:
+                # Only now, since httpx loses a connection if it is closed while making that.
+                self._clients.add(http)
+                self._check_open()
+                if not (response := source.response).is_success:
+                    content = await response.aread()
+                    raise _failure(_Response(node, response.status_code, response.headers, content))
+                async for event in source.aiter_sse():
+                    yield event
+        finally:
+            self._clients.discard(http)
+            await http.aclose()
+
+    def _check_open(self) -> None:
+        if self._is_closed:
+            raise _Closed("the client is closed")
+
+    async def close(self) -> None:
+        self._is_closed = True
+        while self._clients:
+            await self._clients.pop().aclose()
 
 
 class _Subscription:
@@ -933,8 +972,8 @@ class _Subscription:
 class _Stream:
     """A list of subscriptions, and the one connection that serves it."""
 
-    def __init__(self, nodes: _Nodes, http: httpx.AsyncClient, pool: _StreamPool) -> None:
-        self._nodes, self._http = nodes, http
+    def __init__(self, nodes: _Nodes, connections: _StreamConnections, pool: _StreamPool) -> None:
+        self._nodes, self._connections = nodes, connections
         self._pool = pool
         self._list: dict[_Subscription, None] = {}
         self._bytes = 0
@@ -1072,7 +1111,7 @@ class _Stream:
 
         async def connect(node: str) -> _Events:
             try:
-                return await _Events.open(self._http, node, "/v1/live", body)
+                return await self._connections.open(node, "/v1/live", body)
             except Exception as error:
                 failure = _as_failure(error, node)
                 if task is self._task and not _is_final(failure):
@@ -1165,8 +1204,8 @@ class _StreamPool:
     subscriptions, a newcomer would still cost about sqrt(2n) results.
     """
 
-    def __init__(self, nodes: _Nodes, http: httpx.AsyncClient) -> None:
-        self._nodes, self._http = nodes, http
+    def __init__(self, nodes: _Nodes, connections: _StreamConnections) -> None:
+        self._nodes, self._connections = nodes, connections
         self._all: list[_Stream] = []
 
     def add(self, subscription: _Subscription) -> None:
@@ -1178,7 +1217,7 @@ class _StreamPool:
                 stream.add(subscription)
                 self._absorb_up_to(stream, _BATCH_REACH * stream.weight)
                 return
-        stream = _Stream(self._nodes, self._http, self)
+        stream = _Stream(self._nodes, self._connections, self)
         stream.add(subscription)
         self._all = [*streams, stream]
         if len(self._all) > self._streams_max():
@@ -1294,7 +1333,8 @@ class AsyncPlimsoll:
         # The first connections of new watches, for which other requests wait.
         self._starting: set[asyncio.Task[_Events]] = set()
         headers = {"Authorization": "Bearer " + token.strip()} if token else {}
-        self._http = httpx.AsyncClient(
+        new_client = partial(
+            httpx.AsyncClient,
             headers=headers,
             verify=tls,
             timeout=deadline,
@@ -1303,9 +1343,11 @@ class AsyncPlimsoll:
             trust_env=False,
             event_hooks={"response": [self._on_response]},
         )
+        self._http = new_client()
         self._connections = _Connections(headers, tls, deadline)
         self._loop_connections = _LoopConnections(headers, tls)
-        self._pool = _StreamPool(self._nodes, self._http)
+        self._stream_connections = _StreamConnections(new_client)
+        self._pool = _StreamPool(self._nodes, self._stream_connections)
 
     async def __aenter__(self) -> Self:
         return self
@@ -1321,6 +1363,7 @@ class AsyncPlimsoll:
         self._connections.close()
         self._loop_connections.close()
         await self._http.aclose()
+        await self._stream_connections.close()
 
     async def call(self, thunk: str, arguments: object, id: str | None = None) -> Any:
         """Runs a thunk, such as `bank.transfer` or `bank.transfer@2`, and returns its output."""
@@ -1438,14 +1481,19 @@ class AsyncPlimsoll:
             await asyncio.wait(self._starting)
 
     async def _open_watch(self, query: dict[str, str], node: str) -> _Events:
-        return await _Events.open(self._http, node, "/v1/watch?" + urlencode(query))
+        return await self._stream_connections.open(node, "/v1/watch?" + urlencode(query))
 
     async def _changes(
-        self, query: dict[str, str], start: Awaitable[_Events] | None
+        self, query: dict[str, str], start: asyncio.Task[_Events] | None
     ) -> AsyncGenerator[tuple[str, list[Change]], None]:
         connect = partial(self._open_watch, query)
-        # Only the first connection has a deadline.
-        events = await (start or self._race(connect, _STREAM_BACKOFF_MAX))
+        try:
+            # Only the first connection has a deadline.
+            events = await (start or self._race(connect, _STREAM_BACKOFF_MAX))
+        except asyncio.CancelledError:
+            if start:
+                self._nodes.abandon(start)
+            raise
         while True:
             try:
                 while True:

@@ -35,9 +35,9 @@ import types
 import uuid
 import weakref
 from collections import OrderedDict, deque
-from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Literal, NoReturn, TypedDict, TypeVar, Union, cast
@@ -753,6 +753,28 @@ class _LoopConnections:
                 kept.pop().close()
 
 
+@asynccontextmanager
+async def _traced(on_send: Callable[[], None] = lambda: None) -> AsyncIterator[dict[str, Any]]:
+    """Gives the extensions for one request of httpx, which would lose a new socket if it were
+    cancelled before it sends, as in the TLS handshake.
+    """
+    unused = None
+
+    async def trace(event: str, details: dict[str, Any]) -> None:
+        nonlocal unused
+        if event.endswith("connect_tcp.complete"):
+            unused = details["return_value"]
+        elif event.endswith("send_request_headers.started"):
+            unused = None
+            on_send()
+
+    try:
+        yield {"trace": trace}
+    finally:
+        if unused is not None:
+            await unused.aclose()
+
+
 class _Nodes:
     """Races attempts at the nodes, beginning with the one that answered last.
 
@@ -903,8 +925,14 @@ class _StreamConnections:
         method, headers = ("POST", {"Content-Type": "application/json"}) if body else ("GET", {})
         http = self._new_client()
         try:
-            async with aconnect_sse(
-                http, method, node + path, content=body, headers=headers, timeout=_SILENCE_MAX
+            async with _traced() as extensions, aconnect_sse(
+                http,
+                method,
+                node + path,
+                content=body,
+                headers=headers,
+                timeout=_SILENCE_MAX,
+                extensions=extensions,
             ) as source:
                 # Only now, since httpx loses a connection if it is closed while making that.
                 self._clients.add(http)
@@ -1688,14 +1716,11 @@ class AsyncPlimsoll:
             self._learn(response.headers)
             return response
 
-        async def trace(event: str, _: object) -> None:
-            if event.endswith("send_request_headers.started"):
-                on_send()
-
         await _move_to_loop()
-        answer = await self._http.request(
-            method, node + path, content=body, headers=headers, extensions={"trace": trace}
-        )
+        async with _traced(on_send) as extensions:
+            answer = await self._http.request(
+                method, node + path, content=body, headers=headers, extensions=extensions
+            )
         return _Response(node, answer.status_code, answer.headers, answer.content)
 
     async def _on_response(self, response: httpx.Response) -> None:

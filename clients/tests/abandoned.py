@@ -1,4 +1,4 @@
-"""Whenever a stream is given up, its connection to a mock node must end: `abandoned.py CASE`.
+"""Whenever a request is given up, its connection to a mock node must end: `abandoned.py CASE`.
 
 Each case is tried after every number of turns of the event loop, and without the cycle collector,
 which an idle program may not run for hours.
@@ -20,16 +20,19 @@ TURNS = 80
 
 
 class Node:
-    def __init__(self):
+    def __init__(self, head_end):
+        self.head_end = head_end
         self.streams, self.may_answer = [], asyncio.Event()
         self.may_answer.set()
+        self.has_answer = True
 
     async def serve(self, reader, writer):
         with suppress(OSError, EOFError):
-            await reader.readuntil(b"\r\n\r\n")
+            await reader.readuntil(self.head_end)
             self.streams.append(writer)
             await self.may_answer.wait()
-            writer.write(HEAD + RESULT)
+            if self.has_answer:
+                writer.write(HEAD + RESULT)
             await reader.read()
         writer.close()
 
@@ -111,13 +114,27 @@ async def interrupted(db, node, turns):
         await task
 
 
+async def large(db, node, turns):
+    task = asyncio.ensure_future(db.put("key", "x" * 20_000))
+    await take(turns)
+    task.cancel()
+
+
+async def handshake(db, node, turns):
+    node.has_answer = False
+    await stopped(db, node, turns)
+
+
 async def main(case):
     errors, reached = [], []
+    # The node takes the first byte of a TLS handshake for a request.
+    scheme, head_end = ("https", b"\x16") if case is handshake else ("http", b"\r\n\r\n")
     asyncio.get_running_loop().set_exception_handler(lambda _, error: errors.append(error))
     for turns in range(0, TURNS, 5 if case is hedged else 1):
-        node = Node()
+        node = Node(head_end)
         server = await asyncio.start_server(node.serve, "127.0.0.1", 0)
-        db = AsyncPlimsoll(f"127.0.0.1:{server.sockets[0].getsockname()[1]}", deadline=90)
+        port = server.sockets[0].getsockname()[1]
+        db = AsyncPlimsoll(f"{scheme}://127.0.0.1:{port}", deadline=90)
         _kept = await case(db, node, turns)
         await take(TURNS)
         # The node has a task for each connection.

@@ -205,9 +205,11 @@ def test_stopped_python_subscriptions_make_way_at_the_limit_of_a_node(
 
 
 @pytest.mark.parametrize(
-    "case", ["stopped", "hedged", "ended", "cancelled", "unused", "closed", "interrupted"]
+    "case",
+    ["stopped", "hedged", "ended", "cancelled", "unused", "closed", "interrupted"]
+    + ["large", "handshake"],
 )
-def test_a_python_stream_that_is_given_up_at_any_moment_ends_its_connection(
+def test_a_python_request_that_is_given_up_at_any_moment_ends_its_connection(
     install: Callable[[str, str], Path], case: str
 ) -> None:
     run(install("python", "checkout") / "bin/python", "-I", CLIENTS / "tests/abandoned.py", case)
